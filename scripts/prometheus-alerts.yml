@@ -1,5 +1,12 @@
 # Alert rules for Prometheus. Include this file under rule_files in prometheus.yml, and name the scrape job coreline. With several
 # clusters, use one job per cluster, such as coreline-east. In a shared job, a healthy cluster would hide the failure of another.
+# Where clients must authenticate, the rules about topics and groups need the value of coreline.metrics.token in each scrape:
+#
+#   scrape_configs:
+#     - job_name: coreline
+#       authorization: {credentials_file: metrics-token}
+#       static_configs: [{targets: ["node1:9644"]}]
+#
 # The annotation `manual` names the section with the next steps. A node's HTTP listener serves it below /manual/.
 groups:
   - name: coreline
@@ -13,6 +20,16 @@ groups:
           summary: "{{ $labels.instance }} is not responding"
           description: "The node is down or still starting, or its core 0 has stopped. GET /health/ready reports the cause."
           manual: "troubleshooting.md#a-node-is-down"
+
+      - alert: CorelineMetricsWithheld
+        expr: coreline_names_withheld == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} withholds the metrics of topics and groups"
+          description: "Alerts on them cannot fire. Set coreline.metrics.token on the node, and the same token in the authorization of this scrape job."
+          manual: "metrics.md#scrape-a-secured-cluster"
 
       - alert: CorelineNoActiveController
         expr: max by (job) (kafka_controller_kafkacontroller_activecontrollercount) == 0

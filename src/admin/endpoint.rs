@@ -4,19 +4,22 @@
 
 use super::User;
 use super::answer::{Answer, Refusal};
+use super::login::authorization;
 use super::request::{Asked, Head};
 use super::server::Site;
 use bytes::Bytes;
 use coreline_broker::http_link::HttpLink;
 use coreline_broker::metrics::EndpointPage;
 use coreline_broker::metrics::busy_cores::SilentCore;
-use coreline_monitoring::metrics::http::{OK, Resource, resource_at};
+use coreline_config::BrokerConfig;
+use coreline_monitoring::metrics::http::{OK, Reader, Resource, resource_at};
 use futures_util::future::{Either, LocalBoxFuture, select};
 use hyper::header::{ALLOW, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::server::conn::http1::Builder;
 use hyper::{Method, StatusCode};
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -40,11 +43,16 @@ pub(super) fn resource_of(head: &Head) -> Option<Resource> {
     resource_at(&format!("/{}", head.path.join("/")), accepted)
 }
 
+/// Returns true if a request has the token of scrapes.
+pub(super) fn has_token(config: &BrokerConfig, head: &Head) -> bool {
+    config.metrics_token().zip(authorization(head, "bearer")).is_some_and(|(token, sent)| token.is(sent.as_bytes()))
+}
+
 /// Responds to a scrape or a health check, within a time limit.
 ///
 /// # Errors
 /// Status 503: the node is shutting down, or does not respond.
-pub(super) async fn respond(link: &HttpLink, resource: Resource) -> Result<Answer, Refusal> {
+pub(super) async fn respond(link: &HttpLink, resource: Resource, reader: Reader) -> Result<Answer, Refusal> {
     let failure = async {
         match resource {
             Resource::Metrics(_) => {
@@ -56,29 +64,29 @@ pub(super) async fn respond(link: &HttpLink, resource: Resource) -> Result<Answe
             Resource::Serving | Resource::Ready => format!("not ready: {}", stall(link, CHECK_MAX).await),
         }
     };
-    match select(pin!(link.page(resource)), pin!(failure)).await {
+    match select(pin!(link.page(resource, reader)), pin!(failure)).await {
         Either::Left((page, _)) => {
             let mut page = page?;
             if let (Resource::Metrics(format), OK) = (resource, page.status) {
-                page.body.insert(0, super::metrics::text(format).into());
+                page.body.insert(0, super::metrics::text(format, reader).into());
             }
             Ok(answer(page))
         }
         Either::Right((why, _)) => {
-            let again = if resource == Resource::Live { check_again(link).await } else { None };
+            let again = if resource == Resource::Live { check_again(link, reader).await } else { None };
             again.unwrap_or_else(|| Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why)))
         }
     }
 }
 
 /// Checks liveness again after a check that has timed out. Returns `None` unless core 0 is only busy, or is back.
-async fn check_again(link: &HttpLink) -> Option<Result<Answer, Refusal>> {
+async fn check_again(link: &HttpLink, reader: Reader) -> Option<Result<Answer, Refusal>> {
     let silent = SilentCore::watch_first()?;
     if timeout(BUSY_SAMPLE, link.ping()).await.is_err() {
         return silent.busy_with().map(|busy| Ok(Answer::text(StatusCode::OK, format!("alive: {busy}"))));
     }
     // Its long step has just ended. The other cores are yet to be checked.
-    Some(timeout(CHECK_MAX, link.page(Resource::Live)).await.ok()?.map(answer).map_err(Into::into))
+    Some(timeout(CHECK_MAX, link.page(Resource::Live, reader)).await.ok()?.map(answer).map_err(Into::into))
 }
 
 fn answer(page: EndpointPage) -> Answer {
@@ -101,8 +109,19 @@ async fn stall(link: &HttpLink, limit: Duration) -> String {
     }
 }
 
-/// The site of `coreline.metrics.listener`: no authentication, and one request for each connection.
-pub(super) struct MetricsSite(pub(super) HttpLink);
+/// The site of `coreline.metrics.listener`: one request for each connection, and no passwords, because it has no TLS.
+pub(super) struct MetricsSite {
+    pub(super) config: Arc<BrokerConfig>,
+    pub(super) link: HttpLink,
+}
+
+impl MetricsSite {
+    /// A wrong token counts as none. With status 401, Prometheus would lose all series, and report the node as down.
+    fn reader(&self, head: &Head) -> Reader {
+        let is_trusted = !self.config.hides_names_in_metrics() || has_token(&self.config, head);
+        if is_trusted { Reader::Trusted } else { Reader::Stranger(head.peer.ip()) }
+    }
+}
 
 fn status_line(status: StatusCode) -> Answer {
     Answer::text(status, status.to_string())
@@ -134,12 +153,12 @@ impl Site for MetricsSite {
                 None => Ok(status_line(StatusCode::NOT_FOUND)),
                 // The status does not need the page, which is work for every core.
                 Some(Resource::Metrics(format)) if asked.head.method == Method::HEAD => {
-                    let started = timeout(CORE_MAX, self.0.metadata()).await;
+                    let started = timeout(CORE_MAX, self.link.metadata()).await;
                     let has_started = started.is_ok_and(|metadata| metadata.is_ok());
                     let status = if has_started { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
                     Ok(Answer::new(status, format.content_type(), Bytes::new()))
                 }
-                Some(resource) => respond(&self.0, resource).await,
+                Some(resource) => respond(&self.link, resource, self.reader(&asked.head)).await,
             }
         })
     }
@@ -165,7 +184,8 @@ mod tests {
     #[test]
     fn all_health_checks_fail_with_the_cause_when_core_0_is_stopped() {
         let (link, _stopped_core) = http_link();
-        let checks = [Resource::Live, Resource::Serving, Resource::Ready].map(|check| respond(&link, check));
+        let checks =
+            [Resource::Live, Resource::Serving, Resource::Ready].map(|check| respond(&link, check, Reader::Trusted));
         for (response, verdict) in run(join_all(checks)).into_iter().zip(["not alive", "not ready", "not ready"]) {
             let Refusal { status, why } = response.expect_err("nothing responds");
             assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
@@ -193,7 +213,7 @@ mod tests {
     fn core_0_is_not_blamed_after_it_has_shut_down() {
         let (link, to_cores) = http_link();
         drop(to_cores.questions());
-        let refusal = run(respond(&link, Resource::Ready)).expect_err("nothing responds");
+        let refusal = run(respond(&link, Resource::Ready, Reader::Trusted)).expect_err("nothing responds");
         assert_eq!(refusal, Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "the node is shutting down"));
     }
 }

@@ -130,11 +130,11 @@ pub fn start(config: &Arc<BrokerConfig>, link: HttpLink) -> Result<Option<Socket
 ///
 /// # Errors
 /// The exit code of the process, and what is wrong.
-pub fn start_metrics(config: &BrokerConfig, link: HttpLink) -> Result<Option<SocketAddr>, (ExitReason, String)> {
+pub fn start_metrics(config: &Arc<BrokerConfig>, link: HttpLink) -> Result<Option<SocketAddr>, (ExitReason, String)> {
     let Some(address) = &config.metrics_listener else { return Ok(None) };
-    let prepare = async move || {
-        Ok(Server::new(Rc::new(MetricsSite(link)), None, false).with_connections_max(METRICS_CONNECTIONS_MAX))
-    };
+    let site = MetricsSite { config: Arc::clone(config), link };
+    let prepare =
+        async move || Ok(Server::new(Rc::new(site), None, false).with_connections_max(METRICS_CONNECTIONS_MAX));
     serve_on_thread("coreline-probes", open_metrics_listener(address)?, prepare).map(Some)
 }
 

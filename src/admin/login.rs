@@ -597,7 +597,7 @@ fn unauthorized(why: &str) -> Refusal {
 }
 
 /// Returns what follows the scheme in the `Authorization` header; `None` for another scheme.
-fn authorization<'a>(head: &'a Head, scheme: &str) -> Option<&'a str> {
+pub(super) fn authorization<'a>(head: &'a Head, scheme: &str) -> Option<&'a str> {
     let (found, rest) = head.header("authorization")?.split_once(' ')?;
     found.eq_ignore_ascii_case(scheme).then(|| rest.trim())
 }

@@ -2,6 +2,7 @@
 //! that these threads hold. A process has one HTTP listener, and both it and the metrics listener serve them.
 
 use super::proxy;
+use coreline_monitoring::metrics::http::Reader;
 use coreline_monitoring::metrics::{Family, Format, Page, Times, Value};
 use hyper::StatusCode;
 use std::collections::BTreeMap;
@@ -40,8 +41,8 @@ pub(super) fn note_response(path: &[String], status: StatusCode, took: Duration)
 }
 
 /// Returns the text that goes before the rest of a page.
-pub(super) fn text(format: Format) -> String {
-    let (mut page, counts) = (Page::new(format, false), counts());
+pub(super) fn text(format: Format, reader: Reader) -> String {
+    let (mut page, counts) = (Page::new(format, false).for_reader(reader), counts());
     if let Some(open) = counts.connections {
         page.whole(Family::HttpConnections, &[], open as u64);
     }

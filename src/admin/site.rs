@@ -14,7 +14,7 @@ use super::request::{Asked, Head};
 use super::server::Site;
 use super::{User, console, endpoint, registry};
 use coreline_cluster::controller::ClusterImage;
-use coreline_monitoring::metrics::http::Resource;
+use coreline_monitoring::metrics::http::{Reader, Resource};
 use coreline_security::Resource as Secured;
 use coreline_security::acl_binding::Operation;
 use futures_util::future::LocalBoxFuture;
@@ -37,6 +37,7 @@ impl NodeSite {
         match endpoint::resource_of(head) {
             // Load balancers and Kubernetes have no password.
             Some(Resource::Live | Resource::Serving | Resource::Ready) => Ok(User::stranger(head.peer)),
+            Some(Resource::Metrics(_)) if endpoint::has_token(&app.config, head) => Ok(User::anybody(head.peer)),
             // It holds nothing about this cluster, and is needed most when authentication does not work.
             _ if is_for_manual(head) => check_small(head).map(|()| User::stranger(head.peer)),
             _ if app.logins.are_needed() => match app.logins.log_in(head, &self.metadata(head).await?.security).await {
@@ -72,7 +73,7 @@ impl NodeSite {
             if matches!(resource, Resource::Metrics(_)) {
                 asked.user.check(Operation::Describe, Secured::Cluster)?;
             }
-            return endpoint::respond(app.link(), resource).await;
+            return endpoint::respond(app.link(), resource, Reader::Trusted).await;
         }
         if is_for_manual(&asked.head) {
             return app.manual.serve(&asked.parts()[1..]);

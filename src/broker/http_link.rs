@@ -26,7 +26,7 @@ use coreline_formats::protocol::forward::{ForwardRequest, ForwardResponse, WITH_
 use coreline_formats::protocol::frame::SIZE_LEN;
 use coreline_formats::protocol::{ApiKey, Request, ResponseFrame};
 use coreline_io::{Runtime, TaskGroup};
-use coreline_monitoring::metrics::http::Resource;
+use coreline_monitoring::metrics::http::{Reader, Resource};
 use coreline_security::{Identity, Rights};
 use flume::{Receiver, Sender, TrySendError, bounded};
 use futures_util::stream::{LocalBoxStream, StreamExt, unfold};
@@ -214,8 +214,8 @@ impl HttpLink {
     ///
     /// # Errors
     /// The node is stopping.
-    pub async fn page(&self, resource: Resource) -> Result<EndpointPage, NotAnswered> {
-        self.question(|answer| Question::Page { resource, answer }).await
+    pub async fn page(&self, resource: Resource, reader: Reader) -> Result<EndpointPage, NotAnswered> {
+        self.question(|answer| Question::Page { resource, reader, answer }).await
     }
 
     /// Completes when the first core has reacted, or has shut down.

@@ -966,7 +966,7 @@ pub(super) const GENERAL_KEYS: &[Definition] = &[
         Some(""),
         Rule::Any,
         false,
-        "The address of the metrics endpoint (GET /metrics, OpenMetrics format), as host:port. Port 0 selects a free port. Disabled if empty. The endpoint has no authentication.",
+        "The address of the metrics endpoint (GET /metrics, OpenMetrics format), as host:port. Port 0 selects a free port. Disabled if empty. Where clients must authenticate, the series of topics and groups need coreline.metrics.token.",
     ),
     key(
         "coreline.metrics.topics.max",

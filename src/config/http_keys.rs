@@ -1,4 +1,4 @@
-//! The configuration keys of the HTTP listener.
+//! The configuration keys of the HTTP listener, and the token of scrapes.
 
 use super::key_definition::{Definition, Kind, Rule};
 
@@ -8,6 +8,16 @@ const fn key(name: &'static str, kind: Kind, default: &'static str, rule: Rule, 
 
 /// The keys.
 pub(super) const HTTP_KEYS: &[Definition] = &[
+    Definition {
+        default: None,
+        ..key(
+            super::METRICS_TOKEN,
+            Kind::Password,
+            "",
+            Rule::Any,
+            "The bearer token with which a scrape of either listener gets all metrics, of at least 16 characters. If it is set, or if clients must authenticate, the metrics listener withholds the series that name topics, groups, users or clients from other scrapes.",
+        )
+    },
     key(
         "coreline.http.listener",
         Kind::String,

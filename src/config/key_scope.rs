@@ -299,6 +299,7 @@ const NODE: &[&str] = &[
     "coreline.metrics.topics.max",
     "coreline.metrics.partitions.max",
     "coreline.metrics.kafka.names",
+    "coreline.metrics.token",
     "coreline.http.listener",
     "coreline.http.allowed.hosts",
     "coreline.http.trusted.proxies",

@@ -32,6 +32,7 @@ mod listeners;
 mod log_dirs;
 mod membership_keys;
 mod memory_plan;
+mod metrics_access;
 mod mirror_keys;
 mod oauth_keys;
 mod oidc;
@@ -83,6 +84,7 @@ pub use membership_keys::{SessionSettings, StreamsSettings};
 pub use memory_plan::{
     HTTP_BODIES_BYTES, MemoryPlan, PAGE_BATCH_BYTES, PAGE_RECORD_BYTES, PAGES_MAX, SMALL_SCHEMAS_BYTES,
 };
+pub use metrics_access::METRICS_TOKEN;
 pub use oidc::OidcSettings;
 pub use properties::{PropertiesError, Property, parse_properties, read_properties};
 pub use quorum::{NamedController, QuorumConfig, VOTERS_MAX};

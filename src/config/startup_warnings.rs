@@ -86,6 +86,7 @@ impl BrokerConfig {
             self.cores_notice(),
             self.authorizer_notice(),
             self.http_notice(),
+            self.metrics_notice(),
             self.oidc_notice(),
             self.quoted_secrets_notice(),
         ];

@@ -21,16 +21,16 @@ use crate::security::ServerSecurity;
 use crate::security::tls::ExpiryWatch;
 use bytes::Bytes;
 use coreline_cluster::controller::elections::ElectionSettings;
-use coreline_config::BrokerConfig;
+use coreline_config::{BrokerConfig, METRICS_TOKEN};
 use coreline_formats::ids::BrokerId;
 use coreline_io::sync::{Notify, Semaphore};
 use coreline_io::{Runtime, TaskGroup, within};
 use coreline_monitoring::metrics::Family;
-use coreline_monitoring::metrics::http::{OK, Resource, Status, UNAVAILABLE};
+use coreline_monitoring::metrics::http::{OK, Reader, Resource, Status, UNAVAILABLE};
 use coreline_monitoring::metrics::{Format, Page};
 use coreline_shards::{Blocking, ShardId};
 use flume::Sender;
-use futures_util::future::{Either, LocalBoxFuture, join, select};
+use futures_util::future::{Either, LocalBoxFuture, join3, select};
 use futures_util::stream::{LocalBoxStream, StreamExt};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::pin::pin;
@@ -40,6 +40,10 @@ use std::time::Duration;
 
 /// How often to look whether the HTTP side still waits for a page.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
+/// How long `coreline status` reports a scrape without names. Prometheus takes a series for gone after the same time.
+const WITHHELD_REPORTED_FOR: Duration = Duration::from_secs(300);
+/// The kind of that warning.
+const WITHHELD: &str = "withheld_metrics";
 /// The content type of everything but metrics.
 const PLAIN: &str = "text/plain; charset=utf-8";
 
@@ -111,6 +115,8 @@ pub(crate) struct Endpoint<R: Runtime> {
     serving: OnceCell<Serving<R>>,
     /// Notified when `serving` is there.
     began: Notify,
+    /// Notified when a scrape has not got all series.
+    withheld: Notify,
     history: History,
     certificates: ExpiryWatch,
     other_topics: RefCell<OtherTopics>,
@@ -132,10 +138,19 @@ fn line(status: Status, text: &str) -> EndpointPage {
 impl<R: Runtime> Endpoint<R> {
     /// Creates the endpoint of a node that starts. `helpers` run work that would hold the core.
     pub(crate) fn new(runtime: R, helpers: Blocking, process: Option<fn() -> ProcessUsage>) -> Rc<Self> {
-        let (phase, lock) = (Cell::new("loading metadata"), Semaphore::new(1));
-        let (serving, began, history) = (OnceCell::new(), Notify::default(), History::default());
-        let (certificates, other_topics) = (ExpiryWatch::default(), RefCell::default());
-        Rc::new(Self { runtime, helpers, process, phase, serving, began, history, certificates, other_topics, lock })
+        Rc::new(Self {
+            runtime,
+            helpers,
+            process,
+            phase: Cell::new("loading metadata"),
+            serving: OnceCell::new(),
+            began: Notify::default(),
+            withheld: Notify::default(),
+            history: History::default(),
+            certificates: ExpiryWatch::default(),
+            other_topics: RefCell::default(),
+            lock: Semaphore::new(1),
+        })
     }
 
     /// Tells clients what the node does before it serves: the end of the sentence "the node is starting: …".
@@ -180,14 +195,30 @@ impl<R: Runtime> Endpoint<R> {
             let endpoint = endpoint.upgrade();
             Box::pin(async move {
                 let endpoint = endpoint?;
-                Some(endpoint.page(endpoint.serving.get()?, Format::Text).await.concat().into())
+                Some(endpoint.page(endpoint.serving.get()?, Format::Text, Reader::Trusted).await.concat().into())
             })
         }));
     }
 
     /// Answers the HTTP side of the node until the future is dropped.
     pub(crate) async fn serve(self: Rc<Self>, questions: LocalBoxStream<'static, Question>) {
-        join(self.answer_all(questions), self.watch()).await;
+        join3(self.answer_all(questions), self.watch(), self.end_warnings()).await;
+    }
+
+    /// Ends the warning about withheld series once all scrapes have been complete for a while.
+    async fn end_warnings(&self) {
+        loop {
+            self.withheld.notified().await;
+            while within(&self.runtime, WITHHELD_REPORTED_FOR, self.withheld.notified()).await.is_some() {}
+            self.warn_of_withheld(None);
+        }
+    }
+
+    /// Makes `coreline status` say why a scrape has not got all series, because the alerts on those are silent.
+    fn warn_of_withheld(&self, warning: Option<String>) {
+        if let Some(broker) = self.serving.get().and_then(|serving| serving.broker.as_ref()) {
+            broker.shard.jobs.set_warnings(WITHHELD, Vec::from_iter(warning));
+        }
     }
 
     async fn answer_all(self: &Rc<Self>, mut questions: LocalBoxStream<'static, Question>) {
@@ -202,8 +233,8 @@ impl<R: Runtime> Endpoint<R> {
     /// Answers a question. The asking thread may have given up waiting.
     async fn answer_question(&self, question: Question) {
         match question {
-            Question::Page { resource, answer } => {
-                if let Some(page) = self.while_awaited(&answer, self.respond(resource)).await {
+            Question::Page { resource, reader, answer } => {
+                if let Some(page) = self.while_awaited(&answer, self.respond(resource, reader)).await {
                     let _ = answer.send(page);
                 }
             }
@@ -239,7 +270,7 @@ impl<R: Runtime> Endpoint<R> {
         self.history.follow(&self.runtime, &serving.metadata, BrokerId(serving.config.node_id)).await;
     }
 
-    async fn respond(&self, resource: Resource) -> EndpointPage {
+    async fn respond(&self, resource: Resource, reader: Reader) -> EndpointPage {
         match (resource, self.serving.get()) {
             (Resource::Live, None) => line(OK, "alive"),
             (Resource::Live, Some(serving)) => match serving.stopped_core().await {
@@ -256,7 +287,8 @@ impl<R: Runtime> Endpoint<R> {
                 }
             }
             (Resource::Metrics(format), Some(serving)) => {
-                EndpointPage { status: OK, content_type: format.content_type(), body: self.page(serving, format).await }
+                let body = self.page(serving, format, reader).await;
+                EndpointPage { status: OK, content_type: format.content_type(), body }
             }
         }
     }
@@ -284,7 +316,7 @@ impl<R: Runtime> Endpoint<R> {
     }
 
     /// Gathers the report of every shard and makes the page. Works on one core at a time.
-    async fn page(&self, serving: &Serving<R>, format: Format) -> Vec<Bytes> {
+    async fn page(&self, serving: &Serving<R>, format: Format, reader: Reader) -> Vec<Bytes> {
         let _lock = self.lock.acquire(1).await;
         let (mut shards, mut is_stopping, none) = (Vec::new(), false, Cell::default());
         let mut longest_step = &none;
@@ -328,7 +360,8 @@ impl<R: Runtime> Endpoint<R> {
             problems,
             is_stopping,
         };
-        let (mut page, steps) = (Page::new(format, kafka_names), Steps::begin(&self.runtime, longest_step));
+        let mut page = Page::new(format, kafka_names).for_reader(reader);
+        let steps = Steps::begin(&self.runtime, longest_step);
         write_page(&mut page, report, &self.other_topics, &async || steps.pause().await).await;
         page.whole(Family::DroppedLogMessages, &[], coreline_shards::standard_error::dropped());
         // The files may be on a disk that hangs.
@@ -337,6 +370,16 @@ impl<R: Runtime> Endpoint<R> {
         for (listener, all) in expiries.flatten().unwrap_or_default() {
             let Some(first) = all.first() else { continue };
             page.whole(Family::CertificateExpiry, &[("listener", &listener)], first.not_after.try_into().unwrap_or(0));
+        }
+        let has_withheld = page.has_withheld();
+        page.whole(Family::NamesWithheld, &[], u64::from(has_withheld));
+        if let (true, Reader::Stranger(address)) = (has_withheld, reader) {
+            let first = if serving.config.metrics_token().is_some() { "" } else { "set it on this node, and " };
+            self.warn_of_withheld(Some(format!(
+                "the metrics of topics and groups were withheld from a scrape by {address}, so alerts on them cannot fire: it \
+                 has not sent {METRICS_TOKEN}; {first}give it to Prometheus as a bearer token"
+            )));
+            self.withheld.notify_all();
         }
         page.finish().into_iter().map(Bytes::from).collect()
     }
@@ -358,7 +401,7 @@ mod tests {
     use super::*;
     use coreline_io::Clock as _;
     use coreline_io::sim::{DiskFaults, SimNode, SimOptions, SimRuntime, SimWorld};
-    use futures_util::future::{pending, ready};
+    use futures_util::future::{join, pending, ready};
 
     #[test]
     fn a_page_that_nobody_waits_for_is_given_up() {
@@ -376,7 +419,7 @@ mod tests {
     }
 
     fn ask(world: &SimWorld, endpoint: &Endpoint<SimRuntime>, resource: Resource) -> (Status, String) {
-        let EndpointPage { status, body, .. } = world.block_on(endpoint.respond(resource));
+        let EndpointPage { status, body, .. } = world.block_on(endpoint.respond(resource, Reader::Trusted));
         (status, String::from_utf8(body.concat()).expect("text"))
     }
 

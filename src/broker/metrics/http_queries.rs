@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use coreline_cluster::controller::ClusterImage;
-use coreline_monitoring::metrics::http::{Resource, Status};
+use coreline_monitoring::metrics::http::{Reader, Resource, Status};
 use flume::Sender;
 use std::sync::Arc;
 
@@ -25,6 +25,8 @@ pub enum Question {
     Page {
         /// The page.
         resource: Resource,
+        /// Who gets it. Health checks are the same for all.
+        reader: Reader,
         /// Gets the page.
         answer: Sender<EndpointPage>,
     },

@@ -99,7 +99,8 @@ fn health_and_metrics_are_those_of_all_shards() {
     node.http = Some(to_cores);
     let shards = start::<BrokerMesh, _, _, _>(&machine, 2, move |ctx| run_shard(ctx, node.clone()));
     let get = async |resource| {
-        let page = link.page(resource).await.expect("the node runs");
+        let page =
+            link.page(resource, coreline_monitoring::metrics::http::Reader::Trusted).await.expect("the node runs");
         assert_eq!(page.status, OK);
         String::from_utf8(page.body.concat()).expect("text")
     };

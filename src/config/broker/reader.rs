@@ -386,6 +386,7 @@ impl Reader<'_> {
     }
 
     fn metrics_listener(&self) -> Result<Option<Endpoint>, ConfigError> {
+        crate::metrics_access::check_token(self.explicit.get(crate::METRICS_TOKEN).map_or("", String::as_str))?;
         let key = "coreline.metrics.listener";
         let Some(text) = self.text(key).filter(|text| !text.trim().is_empty()) else { return Ok(None) };
         let parsed = Endpoint::parse(text.trim());

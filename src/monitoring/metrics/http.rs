@@ -1,6 +1,7 @@
 //! The paths of metrics and health checks, and the format that a scrape asks for. The HTTP server is in `src/admin`.
 
 use super::Format;
+use std::net::IpAddr;
 
 /// What the endpoint serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,6 +14,15 @@ pub enum Resource {
     Serving,
     /// `/health/ready`: whether it does, and a rolling restart may go on to the next node.
     Ready,
+}
+
+/// Who asks the endpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reader {
+    /// It may see the names of all topics, groups, users and clients.
+    Trusted,
+    /// It has not proved that, and comes from this address.
+    Stranger(IpAddr),
 }
 
 /// The code and phrase of a status line.

@@ -48,6 +48,11 @@ impl Family {
     pub(crate) const fn is_for_kafka_dashboards(self) -> bool {
         self as usize >= Self::BrokerState as usize
     }
+
+    /// Returns true if the family's labels name what ACLs can hide. The default id of a Java consumer contains its group.
+    pub(crate) fn has_names(self) -> bool {
+        self.labels().iter().any(|label| ["topic", "group", "principal", "client_id"].contains(label))
+    }
 }
 
 families! {
@@ -117,6 +122,8 @@ families! {
         "Records appended to a topic.";
     TopicsLeftOut Gauge "coreline_topics_left_out" []
         "Topics beyond the limit coreline.metrics.topics.max. They are aggregated as topic=(others).";
+    NamesWithheld Gauge "coreline_names_withheld" []
+        "1 if this scrape lacks series that name topics, groups, users or clients, because it has not sent coreline.metrics.token, otherwise 0.";
     Requests Counter "kafka_network_requestmetrics_requests" ["shard" "request"]
         "Completed requests, by API.";
     Errors Counter "kafka_network_requestmetrics_errors" ["shard" "request" "error"]

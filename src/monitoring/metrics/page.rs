@@ -1,6 +1,7 @@
 //! The text of a scrape, in OpenMetrics or in the older text format of Prometheus. Samples have the same names and
 //! labels in both; only the comments about counters differ.
 
+use super::http::Reader;
 use super::{BOUNDS_NANOS, Family, Kind, Summary, Times, Value};
 use std::fmt::{Display, Write};
 
@@ -29,6 +30,9 @@ impl Format {
 pub struct Page {
     format: Format,
     kafka_names: bool,
+    hides_names: bool,
+    /// True once a sample was left out for its names.
+    has_withheld: bool,
     /// The samples of each family of [`Family::ALL`], as text.
     families: Vec<String>,
 }
@@ -37,7 +41,19 @@ impl Page {
     /// Creates an empty page. Without `kafka_names`, it leaves out the families that are there only for Kafka's
     /// dashboards.
     pub fn new(format: Format, kafka_names: bool) -> Self {
-        Self { format, kafka_names, families: vec![String::new(); Family::ALL.len()] }
+        let families = vec![String::new(); Family::ALL.len()];
+        Self { format, kafka_names, hides_names: false, has_withheld: false, families }
+    }
+
+    /// Leaves out the samples that name topics, groups, users or clients, unless the reader may see them.
+    #[must_use]
+    pub fn for_reader(self, reader: Reader) -> Self {
+        Self { hides_names: reader != Reader::Trusted, ..self }
+    }
+
+    /// Returns true if the reader does not get a sample that others would.
+    pub const fn has_withheld(&self) -> bool {
+        self.has_withheld
     }
 
     /// Returns true if the page has this family.
@@ -48,6 +64,10 @@ impl Page {
     /// Adds a sample, unless the page leaves out its family.
     pub fn put(&mut self, family: Family, labels: &[(&str, &str)], value: &Value) {
         if !self.has(family) {
+            return;
+        }
+        if self.hides_names && family.has_names() {
+            self.has_withheld = true;
             return;
         }
         let mut lines = Lines { text: &mut self.families[family as usize], name: family.name(), labels };
@@ -235,6 +255,21 @@ mod tests {
         page.whole(Family::TopicBytesIn, &[("topic", "t")], 1);
         let text = page.finish().concat();
         assert!(text.contains("bytesin") && !text.contains("leadercount"), "{text}");
+    }
+
+    #[test]
+    fn a_stranger_gets_all_but_the_names() {
+        let stranger = Reader::Stranger([10, 0, 0, 9].into());
+        for (reader, has_names) in [(Reader::Trusted, true), (stranger, false)] {
+            let mut page = Page::new(Format::Text, true).for_reader(reader);
+            page.whole(Family::DiskFull, &[], 1);
+            assert!(!page.has_withheld());
+            page.whole(Family::GroupLag, &[("group", "secret"), ("topic", "secret")], 1);
+            page.real(Family::ClientRequests, &[("client_id", "consumer-secret-1")], 1.0);
+            assert_eq!(page.has_withheld(), !has_names);
+            let text = page.finish().concat();
+            assert!(text.contains("coreline_disk_full 1") && text.contains("secret") == has_names, "{text}");
+        }
     }
 
     proptest! {

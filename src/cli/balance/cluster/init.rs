@@ -3,6 +3,7 @@
 //! ```text
 //! DIRECTORY/admin.properties          for the operator's commands
 //!           ca.pem, ca-key.pem        as from `coreline tls init`
+//!           metrics-token             for Prometheus
 //!           cluster.json              the plan, for nodes that are added later
 //!           node-1/server.properties, secrets.properties, node.pem, ca.pem
 //!           node-1/new-cluster        lets a voter found the cluster, once
@@ -21,6 +22,7 @@ use crate::table::table;
 use crate::tls::{self, CERTIFICATE_MODE, KEY_MODE, write_new};
 use coreline_client::users::{fill_randomly, random_salt};
 use coreline_cluster::controller::meta_properties::new_id;
+use coreline_config::METRICS_TOKEN;
 use coreline_config::founding::MARKER;
 use coreline_security::Secret;
 use coreline_security::certificate_authority::Authority;
@@ -36,6 +38,7 @@ use std::{fs, io};
 const PLAN: &str = "cluster.json";
 const ADMIN: &str = "admin.properties";
 const MARKER_TEXT: &str = "This file allows the node to found its cluster. The node removes it at its first startup.\n";
+const TOKEN: &str = "metrics-token";
 const STORES: [&str; 4] = ["s3://", "gs://", "az://", "file:///"];
 
 #[derive(Debug, clap::Args)]
@@ -148,7 +151,7 @@ fn new_plan(args: &InitArgs, password: &str) -> Result<Plan, String> {
         nodes: Vec::new(),
         backup: args.backup.clone(),
         data_dir: args.data_dir.clone(),
-        settings: settings_of(args)?,
+        settings: [(METRICS_TOKEN.to_owned(), random_text()?)].into_iter().chain(settings_of(args)?).collect(),
         encryption_key: random_text()?,
         users: format!("{};{}", credential(ScramHash::Sha256)?, credential(ScramHash::Sha512)?),
     })
@@ -182,6 +185,9 @@ fn begin(directory: &Path, plan: &Plan, password: &str, now: SystemTime) -> Resu
         &properties::of_administrator(plan, password, authority.certificate()),
         KEY_MODE,
     )?;
+    if let Some(token) = plan.settings.get(METRICS_TOKEN).filter(|token| !token.contains("${")) {
+        write_new(&directory.join(TOKEN), token, KEY_MODE)?;
+    }
     Ok(authority)
 }
 
@@ -262,6 +268,9 @@ fn to_text(directory: &Path, plan: &Plan, written: &[Node], is_new: bool, dry_ru
         "Then check the cluster:"
     };
     text += &format!("\n\n  export CORELINE_COMMAND_CONFIG={shown}/{ADMIN}\n  coreline status --production\n\n");
+    if is_new {
+        text += &format!("Prometheus needs {shown}/{TOKEN} as its authorization.credentials_file.\n");
+    }
     if let Some(store) = store_directory(plan).filter(|_| !is_local(plan)) {
         text += &format!("{} must exist on each machine, as one directory that all nodes share.\n", store.display());
     } else if properties::uses_instance_credentials(plan) {

@@ -166,7 +166,7 @@ impl NodeFiles {
         let files = Self::of_sections(
             node,
             [
-                ("This node. The metrics need no authentication: open their port only to your monitoring.", own),
+                ("This node. The metrics have no TLS: open their port only to your monitoring.", own),
                 ("It shares the memory of its machine with other nodes.", memory),
                 ("The controllers, and the listeners through which nodes reach each other.", quorum),
                 (

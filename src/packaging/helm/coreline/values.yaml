@@ -87,6 +87,9 @@ monitoring:
   # These 2 need the Prometheus Operator.
   serviceMonitor: false
   alerts: false
+  # A Secret whose entry token lets scrapes read the metrics of topics and groups. If it is empty, the chart creates a random one
+  # for a ServiceMonitor of a cluster with users. Tools that render the chart without access to the cluster need a name here.
+  tokenSecretName: ""
   # A ConfigMap for Grafana's dashboard sidecar.
   dashboard: false
   # Labels by which Prometheus selects the ServiceMonitor and the PrometheusRule.

@@ -38,9 +38,10 @@ def run(*words: object, input: str = "", seconds: float = PATIENCE_S) -> str:
     return must(attempt(*words, input=input, seconds=seconds))
 
 
-def http_get(address: str, path: str, seconds: float = 60) -> str:
+def http_get(address: str, path: str, seconds: float = 60, token: str = "") -> str:
     """Returns a page, without asking a proxy that the environment may name. An error status raises `HTTPError`."""
-    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{address}{path}", timeout=seconds) as response:
+    request = urllib.request.Request(f"http://{address}{path}", headers={"Authorization": f"Bearer {token}"} if token else {})
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=seconds) as response:
         return str(response.read().decode())
 
 

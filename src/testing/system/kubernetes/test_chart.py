@@ -59,6 +59,16 @@ def all_pods(values: Object, *flags: str) -> list[Object]:
     return pods
 
 
+@pytest.mark.parametrize(("own", "name", "created"), [("", f"{NAME}-metrics", 1), ("mine", "mine", 0)])
+def test_nodes_and_prometheus_share_a_token(own: str, name: str, created: int) -> None:
+    objects = render(EVERYTHING | {"monitoring": {"serviceMonitor": True, "tokenSecretName": own}})
+    entry = {"name": name, "key": "token"}
+    assert specs(objects, "ServiceMonitor")[0]["endpoints"][0]["authorization"] == {"credentials": entry}
+    variables = specs(objects, "StatefulSet")[0]["template"]["spec"]["containers"][0]["env"]
+    assert {"name": "KAFKA_CORELINE_METRICS_TOKEN", "valueFrom": {"secretKeyRef": entry}} in variables
+    assert [each["metadata"]["name"] for each in objects if each["kind"] == "Secret"] == [name] * created
+
+
 def test_openshift_admits_all_pods() -> None:
     assert [restricted.violations(pod) for pod in all_pods({}, OPENSHIFT)] == [[]] * 4
 

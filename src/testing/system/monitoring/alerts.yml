@@ -7,6 +7,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="coreline", instance="a"}', values: '0x420'}
+      - {series: 'coreline_names_withheld{job="coreline", instance="a"}', values: '1x420'}
       - {series: 'kafka_controller_kafkacontroller_activecontrollercount{job="coreline", instance="a"}', values: '0x420'}
       - {series: 'kafka_controller_kafkacontroller_fencedbrokercount{job="coreline", instance="a"}', values: '2x420'}
       - {series: 'kafka_controller_kafkacontroller_offlinepartitionscount{job="coreline", instance="a"}', values: '1x420'}
@@ -93,6 +94,7 @@ tests:
           - {labels: '{alertname="CorelineUploadsFallBehind"}', value: 1}
           - {labels: '{alertname="CorelineBackupTooOld"}', value: 1}
           - {labels: '{alertname="CorelineCertificateExpires"}', value: 1}
+          - {labels: '{alertname="CorelineMetricsWithheld"}', value: 1}
           - {labels: '{alertname="CorelineMovesBlocked"}', value: 1}
           - {labels: '{alertname="CorelineBrokerKeepsRestarting"}', value: 1}
           - {labels: '{alertname="CorelineLongMaintenance"}', value: 1}
@@ -114,6 +116,7 @@ tests:
     input_series:
       - {series: 'up{job="coreline", instance="a"}', values: '1x420'}
       - {series: 'up{job="coreline", instance="b"}', values: '1x400 0 1x19'}
+      - {series: 'coreline_names_withheld{job="coreline", instance="a"}', values: '0x420'}
       - {series: 'coreline_certificate_expiry_timestamp_seconds{job="coreline", instance="a", listener="ssl"}', values: '2678400x420'}
       - {series: 'kafka_controller_kafkacontroller_activecontrollercount{job="coreline", instance="a"}', values: '1x420'}
       - {series: 'kafka_controller_kafkacontroller_activecontrollercount{job="coreline", instance="b"}', values: '0x420'}

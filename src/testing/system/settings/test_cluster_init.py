@@ -40,6 +40,8 @@ def test_one_command_makes_a_production_cluster_on_one_machine(founded, home):
     stored = {one["key"]: one["value"] for one in json.loads(founded.run("setting", "list", "--json")) if one["source"] == "cluster"}
     assert stored.items() >= {"min.insync.replicas": "2", "coreline.topic.trash.ms": "86400000"}.items()
     assert "orders" in founded.run("kafka-topics", "--list")
+    metrics, token = f"127.0.0.1:{founded.described['nodes'][0]['ports']['metrics']}", (founded.directory / "metrics-token").read_text()
+    assert "orders" in http_get(metrics, "/metrics", token=token) and "orders" not in http_get(metrics, "/metrics")
     until("the credentials are encrypted", lambda: "are encrypted with key" in founded.nodes[1].output())
 
 
@@ -69,7 +71,7 @@ def test_init_keeps_secrets_apart_and_overwrites_nothing(home, binary):
     before = files_in(home / "prod")
     password = re.search(rb'password="(\w+)"', before[Path("admin.properties")])[1]
     for path, text in before.items():
-        has_secret = any(word in text for word in (b"PRIVATE KEY", b"hunter2", password))
+        has_secret = any(word in text for word in (b"PRIVATE KEY", b"hunter2", password, before[Path("metrics-token")]))
         assert (home / "prod" / path).stat().st_mode & 0o077 == 0 or not has_secret, path
         assert path.parent == Path() or not (password in text or before[Path("ca-key.pem")] in text), path
     assert "Nothing was changed" in init(nodes, secret).stdout

@@ -204,6 +204,12 @@ initContainers:
 {{- end }}
 {{- end }}
 
+{{/* The Secret with the token of scrapes; empty if there is none. */}}
+{{- define "coreline.tokenSecret" -}}
+{{- $isNeeded := and .Values.monitoring.serviceMonitor (gt (len .Values.users) 0) -}}
+{{ .Values.monitoring.tokenSecretName | default (ternary (printf "%s-metrics" .Release.Name) "" $isNeeded) }}
+{{- end }}
+
 {{/* What a node and its restore both need. */}}
 {{- define "coreline.nodeEnvAndMounts" -}}
 env:
@@ -218,6 +224,11 @@ env:
     valueFrom: {secretKeyRef: {name: {{ quote . }}, key: accessKeyId}}
   - name: TIER_SECRET_ACCESS_KEY
     valueFrom: {secretKeyRef: {name: {{ quote . }}, key: secretAccessKey}}
+  {{- end }}
+  {{- /* Not in the ConfigMap, which pods of an older image read during an upgrade: they would refuse the key. */}}
+  {{- with include "coreline.tokenSecret" . }}
+  - name: KAFKA_CORELINE_METRICS_TOKEN
+    valueFrom: {secretKeyRef: {name: {{ quote . }}, key: token}}
   {{- end }}
   - {name: CLUSTER_ID, value: {{ include "coreline.clusterId" . | quote }}}
   - {name: STORAGE_FORMAT_ARGS, value: "--initial-controllers={{ include "coreline.initialControllers" . }}"}

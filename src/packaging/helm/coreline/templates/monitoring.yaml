@@ -1,5 +1,17 @@
 {{- $job := printf "coreline-%s-%s" .Release.Namespace .Release.Name }}
 {{- $labels := merge (include "coreline.labels" . | fromYaml) .Values.monitoring.labels }}
+{{- $tokenSecret := include "coreline.tokenSecret" . }}
+{{- if and $tokenSecret (not .Values.monitoring.tokenSecretName) }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $tokenSecret | quote }}
+  labels: {{- include "coreline.labels" . | nindent 4 }}
+data:
+  {{- /* An upgrade keeps the token, because running pods have it. */}}
+  token: {{ lookup "v1" "Secret" .Release.Namespace $tokenSecret | dig "data" "token" (randAlphaNum 43 | b64enc) | quote }}
+{{- end }}
 {{- if .Values.monitoring.serviceMonitor }}
 ---
 apiVersion: monitoring.coreos.com/v1
@@ -12,6 +24,9 @@ spec:
     matchLabels: {{- include "coreline.nodeSelector" . | nindent 6 }}
   endpoints:
     - port: metrics
+      {{- with $tokenSecret }}
+      authorization: {credentials: {name: {{ quote . }}, key: token}}
+      {{- end }}
       relabelings:
         # The alert rules expect one job per cluster, whose name begins with coreline.
         - {action: replace, targetLabel: job, replacement: {{ $job }}}
