@@ -76,7 +76,9 @@ impl App {
         let registry = SharedRegistry::new(in_process_client::access(&link, Asker::Node), link.schemas.clone())
             .within(config.large_schema_bytes);
         Arc::new(Self {
-            logins: Logins::new(&config).with_guard(link.passwords.clone()),
+            logins: Logins::new(&config)
+                .with_guard(link.passwords.clone())
+                .with_disconnections(link.disconnections.clone()),
             manual: if config.http_listener.is_some() { Manual::installed() } else { Manual::default() },
             config,
             registry,

@@ -13,6 +13,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bearer::{BearerTokens, Rejection};
 use coreline_broker::net::on_behalf::Asker;
 use coreline_broker::security::audit;
+use coreline_broker::security::disconnections::{Disconnections, LoginMark};
 use coreline_broker::security::limited_log::LimitedLog;
 use coreline_broker::security::missing_claim_log::MissingClaimLog;
 use coreline_broker::security::password_guard::{PasswordGuard, WITHHELD};
@@ -84,6 +85,8 @@ pub struct User {
     has_session: bool,
     /// The SCRAM credential that the user's password has matched, if it has.
     scram: Option<ScramHash>,
+    /// `None` without a login.
+    login: Option<LoginMark>,
 }
 
 impl User {
@@ -96,6 +99,7 @@ impl User {
             granted: Granted::Nothing,
             has_session: false,
             scram: None,
+            login: None,
         }
     }
 
@@ -290,7 +294,8 @@ pub(super) struct Logins {
     missing_claims: MissingClaimLog,
     provider: Option<Arc<oidc::Provider>>,
     node_id: i32,
-    sessions: Mutex<Sessions<Proof>>,
+    sessions: Mutex<Sessions<(Proof, LoginMark)>>,
+    disconnections: Disconnections,
     /// The ID tokens of users who have logged out here, and may still log out at the provider.
     logouts: Mutex<Sessions<Secret>>,
     /// It has the node's id, because browsers send a cookie to all ports of a host.
@@ -336,6 +341,7 @@ impl Logins {
             provider: config.oidc().map(oidc::Provider::new),
             node_id: config.node_id,
             sessions: Mutex::default(),
+            disconnections: Disconnections::default(),
             logouts: Mutex::default(),
             cookie_name: format!("coreline-session-{}", config.node_id),
             is_encrypted: config.http_listener.as_ref().is_some_and(|http| http.tls.is_some()),
@@ -348,6 +354,16 @@ impl Logins {
         self
     }
 
+    /// Ends logins when the cores say so.
+    pub(super) fn with_disconnections(self, disconnections: Disconnections) -> Self {
+        Self { disconnections, ..self }
+    }
+
+    /// Returns true if a user has been disconnected since its login. A stream outlasts that.
+    pub(super) fn is_disconnected(&self, user: &User) -> bool {
+        user.login.is_some_and(|login| self.disconnections.has_ended(&user.principal, login))
+    }
+
     /// Returns true if users must log in.
     pub(super) fn are_needed(&self) -> bool {
         self.needs_login
@@ -357,7 +373,7 @@ impl Logins {
         self.remembered.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn sessions(&self) -> MutexGuard<'_, Sessions<Proof>> {
+    fn sessions(&self) -> MutexGuard<'_, Sessions<(Proof, LoginMark)>> {
         self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -377,8 +393,11 @@ impl Logins {
         }
         let sessions = self.sessions();
         let session = cookie(head, &self.cookie_name).and_then(|cookie| sessions.find(cookie, now()));
-        match session.filter(|(name, proof)| head.header("authorization").is_none() && proof.holds(name, known)) {
-            Some((name, proof)) => {
+        let session = session.filter(|(name, (proof, login))| {
+            proof.holds(name, known) && !self.disconnections.has_ended(&Principal::user(*name), *login)
+        });
+        match session.filter(|_| head.header("authorization").is_none()) {
+            Some((name, (proof, _))) => {
                 let user = self.user_in(name.to_owned(), proof.groups(), known, head.peer);
                 Ok(User { has_session: true, scram: proof.scram(), ..user })
             }
@@ -402,7 +421,8 @@ impl Logins {
         fill_randomly(&mut random).map_err(|why| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why))?;
         self.end_session(head);
         tracing::info!(user = name, client = %head.peer, "console login");
-        Ok(self.session_cookie(head, &self.sessions().begin(name, proof, random, now().plus(PASSWORD_SESSION))))
+        let login = (proof, self.disconnections.mark());
+        Ok(self.session_cookie(head, &self.sessions().begin(name, login, random, now().plus(PASSWORD_SESSION))))
     }
 
     /// Ends the session of a request, if it has one. Returns the `Set-Cookie` header that deletes its cookie.
@@ -529,6 +549,7 @@ impl Logins {
             granted: rights.map_or(Granted::Everything, Granted::ByAcls),
             has_session: false,
             scram: None,
+            login: Some(self.disconnections.mark()),
         }
     }
 

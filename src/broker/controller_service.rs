@@ -3,8 +3,8 @@
 
 use super::controller::{Controller, ControllerHandle};
 use super::handlers::support::metadata_access::MetadataAccess;
-use super::handlers::{api_versions, support::controller_apis};
-use super::metrics::PageSource;
+use super::handlers::{api_versions, close_connections, support::controller_apis};
+use super::metrics::{Meters, PageSource};
 use super::net::request_memory::Reservation;
 use super::net::timeline::{CurrentRequest, RequestTimeline};
 use super::net::{Close, Handled, RequestContext, Service, Session, TimedResponse};
@@ -48,6 +48,8 @@ pub(super) struct ControllerService<R: Runtime> {
     current_request: CurrentRequest,
     names_clients: Cell<bool>,
     metrics_page: PageSource,
+    /// Those of this listener.
+    meters: Rc<Meters>,
     audit: Option<Recorder>,
 }
 
@@ -56,6 +58,7 @@ impl<R: Runtime> ControllerService<R> {
         runtime: R,
         controller: Rc<Controller<R>>,
         metrics_page: PageSource,
+        meters: Rc<Meters>,
         audit: Option<Recorder>,
     ) -> Rc<Self> {
         Rc::new(Self {
@@ -64,6 +67,7 @@ impl<R: Runtime> ControllerService<R> {
             current_request: CurrentRequest::default(),
             names_clients: Cell::default(),
             metrics_page,
+            meters,
             audit,
         })
     }
@@ -104,11 +108,13 @@ impl<R: Runtime> ControllerService<R> {
     }
 
     /// Returns the access to the metadata. Waits a little if the controller is still starting.
-    async fn started(&self) -> Result<ControllerHandle, Close> {
+    async fn started(&self, context: &mut RequestContext) -> Result<ControllerHandle, Close> {
         let until = self.runtime.now().plus(STARTED_WITHIN);
         loop {
             if let Some(handle) = self.controller.handle() {
                 self.name_clients(&handle);
+                // The rights of a request that came before the start are those in a cluster without ACLs.
+                context.rights = self.look(|image| context.rights.with_acls(&image.security.acls));
                 return Ok(handle);
             }
             if self.runtime.now() >= until {
@@ -157,10 +163,15 @@ impl<R: Runtime> Service for ControllerService<R> {
                     body,
                 )?
             }
+            ApiKey::CloseConnections => {
+                self.started(&mut context).await?;
+                let asked = codec::decode(&context.request, body).map_err(Close::because)?;
+                let close =
+                    |asked| close_connections::handle_by_controller(&self.runtime, &self.meters, &context, asked);
+                codec::encode(&context.request, &Box::pin(context.audited(self.audit(), asked, close)).await)
+            }
             _ => {
-                let handle = self.started().await?;
-                // The rights of a request that came before the start are those in a cluster without ACLs.
-                context.rights = self.look(|image| context.rights.with_acls(&image.security.acls));
+                let handle = self.started(&mut context).await?;
                 let node = MetadataAccess::of_controller(&self.runtime, self.controller.config(), &handle, &context);
                 let timeline = RequestTimeline::new(context.timeline, Stage::Handle, context.client());
                 // Boxed: the futures of the handlers are large, and a connection is idle most of the time.

@@ -18,6 +18,7 @@ use super::security::ServerSecurity;
 use super::security::password_guard::PasswordGuard;
 use super::security::quota_usage::{KnownQuotas, Received, Usage};
 use super::shard::Shard;
+use crate::security::disconnections::Disconnections;
 use bytes::{Bytes, BytesMut};
 use coreline_cluster::controller::ClusterImage;
 use coreline_config::Endpoint;
@@ -92,6 +93,8 @@ pub struct HttpLink {
     pub schemas: KnownSchemas,
     /// Slows the wrong passwords of the HTTP side.
     pub passwords: PasswordGuard,
+    /// The logins that the cores have ended.
+    pub disconnections: Disconnections,
     requests: Sender<(LocalRequest, Reply)>,
     /// Wakes a core that waits for requests. The queue would do so while it is locked, and the core would then wait for the
     /// thread that has asked, which gives way to all others.
@@ -110,6 +113,7 @@ pub struct HttpLinkToCores {
     pub schemas: KnownSchemas,
     /// The same as in [`HttpLink`], for metrics.
     pub(crate) passwords: PasswordGuard,
+    pub(crate) disconnections: Disconnections,
     requests: Receiver<(LocalRequest, Reply)>,
     came: Arc<Notify>,
     questions: Receiver<Question>,
@@ -134,6 +138,7 @@ pub fn http_link() -> (HttpLink, HttpLinkToCores) {
     let to_cores = HttpLinkToCores {
         schemas: schemas.clone(),
         passwords: PasswordGuard::default(),
+        disconnections: Disconnections::default(),
         requests: taken_requests,
         came: Arc::clone(&came),
         questions: taken_questions,
@@ -141,7 +146,8 @@ pub fn http_link() -> (HttpLink, HttpLinkToCores) {
         has_ended: Arc::default(),
     };
     let has_ended = Arc::clone(&to_cores.has_ended);
-    (HttpLink { schemas, passwords: to_cores.passwords.clone(), requests, came, questions, asked, has_ended }, to_cores)
+    let (passwords, disconnections) = (to_cores.passwords.clone(), to_cores.disconnections.clone());
+    (HttpLink { schemas, passwords, disconnections, requests, came, questions, asked, has_ended }, to_cores)
 }
 
 /// Takes the next entry of a queue. Waits for one if there is none.

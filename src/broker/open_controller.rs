@@ -32,7 +32,7 @@ pub(super) async fn serve_nodes<R: Runtime>(
     shard: ShardId,
     config: &BrokerConfig,
     controller: &Rc<Controller<R>>,
-    security: Arc<ServerSecurity>,
+    (security, meters): (Arc<ServerSecurity>, Rc<Meters>),
     audit: Option<Recorder>,
 ) -> Result<PageSource, Refused> {
     let metrics_page = PageSource::default();
@@ -44,7 +44,7 @@ pub(super) async fn serve_nodes<R: Runtime>(
         request_bytes_max: REQUEST_BYTES,
         memory: RequestMemory::sharing(REQUEST_BYTES, OverLimit::default()),
         latencies: Rc::new(Latencies::new(shard.0)),
-        meters: Rc::<Meters>::default(),
+        meters: Rc::clone(&meters),
         security,
     };
     let own = config.limit_of_listener(&configured.name, "max.connections").map_or(usize::MAX, |max| max as usize);
@@ -55,7 +55,7 @@ pub(super) async fn serve_nodes<R: Runtime>(
     let windows = config.quota_windows().clients;
     let rules = ConnectionRules { listeners, windows, ..ConnectionRules::up_to(connections) };
     let options = ListenerOptions { limits, idle: None, slots: ConnectionSlots::limited(rules), mover: None };
-    let service = ControllerService::new(runtime.clone(), Rc::clone(controller), metrics_page.clone(), audit);
+    let service = ControllerService::new(runtime.clone(), Rc::clone(controller), metrics_page.clone(), meters, audit);
     let listener = OpenListener { socket, id: ListenerId(0), core: None };
     // Others still need this node while it stops: its vote, and the answers to their commands.
     let stop = Rc::clone(controller).has_stopped();

@@ -120,9 +120,8 @@ async fn open_metadata<R: Runtime>(
         let checked = node.helpers.run(move || check_node_certificates(&settings, now_ms)).await;
         checked.unwrap_or(Ok(())).map_err(|message| ServerError::new(ExitReason::Configuration, message))?;
     }
-    let metrics_page =
-        serve_nodes(rt, ctx.shard, config, &controller, Arc::clone(&node.controller_security), node.recorder(rt))
-            .await?;
+    let (security, meters) = (Arc::clone(&node.controller_security), Rc::clone(&observed.controller_listener));
+    let metrics_page = serve_nodes(rt, ctx.shard, config, &controller, (security, meters), node.recorder(rt)).await?;
     observed.endpoint.share_page(&metrics_page);
     Ok((controller, observed))
 }
@@ -187,6 +186,7 @@ async fn run_first<R: Runtime>(
     cluster_defaults::check_protections(config, &image)?;
     let Some(handlers) = open_on_all(&ctx, &node, router, (handle, image), &ports).await? else { return Ok(()) };
     let shard = Rc::clone(handlers.shard());
+    shard.meters.controller_listener.get_or_init(|| Rc::clone(&observed.controller_listener));
     // Weak, because the shard already holds the controller: a cycle would never be freed.
     let local = Rc::downgrade(&shard);
     controller.publish_to(
@@ -414,6 +414,7 @@ async fn accept<R: Runtime>(
     let (_end, ended) = oneshot::<()>();
     if let Some(http) = node.http.clone() {
         node.security.count_http_passwords(&http.passwords);
+        node.security.http_logins.get_or_init(|| http.disconnections.clone());
         let serving = http.serve(Rc::clone(&handlers), Arc::clone(&node.security), options.limits.memory.clone());
         ctx.runtime.spawn(TaskGroup::Background, "requests of the HTTP side", async move {
             futures_util::future::select(std::pin::pin!(serving), std::pin::pin!(ended)).await;
@@ -484,6 +485,7 @@ fn gather_report<R: Runtime>(handlers: Rc<Handlers<R>>) -> GatherReport {
 /// The endpoint for metrics and health checks of a node that runs. Dropping this ends it.
 struct Observed<R: Runtime> {
     endpoint: Rc<MetricsEndpoint<R>>,
+    controller_listener: Rc<crate::metrics::Meters>,
     _end: OneshotSender<()>,
 }
 
@@ -498,7 +500,7 @@ fn start_endpoint<R: Runtime>(ctx: &ShardContext<R, BrokerMesh>, node: &Node) ->
             futures_util::future::select(std::pin::pin!(serving), std::pin::pin!(ended)).await;
         });
     }
-    Observed { endpoint, _end }
+    Observed { endpoint, controller_listener: Rc::default(), _end }
 }
 
 /// Records the addresses of this node for other nodes and their clients in the metadata.

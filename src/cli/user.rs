@@ -4,11 +4,13 @@
 use super::table::{joined, table};
 use super::{CommonArgs, terminal, text_input};
 use crate::dry_run::DryRun;
+use crate::kafka::client_config::options_of_file;
 use coreline_client::check_code;
-use coreline_client::each_node::{brokers, on_each};
+use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_client::in_words::{counted, not_found, printable};
+use coreline_client::quorum::Quorum;
 use coreline_client::users::{self, Credentials, PASSWORD_BYTES_MAX, chosen, credentials, delete_credentials, users};
-use coreline_connection::Client;
+use coreline_connection::{Client, ConnectOptions};
 use coreline_formats::protocol::close_connections::{self, CloseConnectionsRequest};
 use coreline_security::Secret;
 use coreline_security::protocol::ScramHash;
@@ -54,13 +56,23 @@ enum Action {
         #[command(flatten)]
         dry_run: DryRun,
     },
-    /// Close the connections of a user on all brokers, however it has authenticated. With valid credentials, it can reconnect.
-    Disconnect {
-        /// The name of the user, as in ACLs, with or without User:.
-        name: String,
-        #[command(flatten)]
-        dry_run: DryRun,
-    },
+    /// Close the connections, console sessions and HTTP streams of a user on all nodes, however it has authenticated. With valid
+    /// credentials, it can reconnect.
+    Disconnect(DisconnectArgs),
+}
+
+#[derive(Debug, clap::Args)]
+struct DisconnectArgs {
+    /// The name of the user, as in ACLs, with or without User:.
+    name: String,
+    /// Client settings for dedicated controllers, if their listener needs other ones than --command-config.
+    #[arg(long, value_name = "FILE")]
+    controller_config: Option<PathBuf>,
+    /// Leave out dedicated controllers, if the user cannot reach them.
+    #[arg(long, conflicts_with = "controller_config")]
+    brokers_only: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 #[derive(Debug, clap::Args)]
@@ -99,7 +111,7 @@ pub(crate) fn run(args: &UserArgs) -> Result<String, String> {
     let mut client = args.common.connect(TIMEOUT)?;
     let (name, done, mechanisms) = match &args.action {
         Action::List => return Ok(listed(&users(&mut client, &[])?, args.common.json)),
-        Action::Disconnect { name, dry_run } => return disconnect(&args.common, name, *dry_run),
+        Action::Disconnect(asked) => return disconnect(&args.common, &mut client, asked),
         Action::Create(password) => (
             &password.name,
             password.dry_run.words("Created", "Would create"),
@@ -131,14 +143,35 @@ pub(crate) fn run(args: &UserArgs) -> Result<String, String> {
     Ok(format!("{done} user {} for {}.\n", printable(name), mechanisms.join(" and ")))
 }
 
-/// Fails if a broker cannot be asked, even a fenced one: it may still serve the user.
-fn disconnect(common: &CommonArgs, name: &str, dry_run: DryRun) -> Result<String, String> {
-    let name = name.strip_prefix("User:").unwrap_or(name);
+/// Returns the controllers that are not among the `brokers`.
+fn dedicated_controllers(
+    client: &mut Client,
+    brokers: &[NodeClient],
+    options: &ConnectOptions,
+) -> Result<Vec<NodeClient>, String> {
+    let quorum = Quorum::describe_patiently(client)?;
+    let ids = quorum.listeners.keys().filter(|id| brokers.iter().all(|broker| broker.id != **id));
+    Ok(ids.filter_map(|id| Some(NodeClient::new(*id, quorum.address_of(*id)?, options.clone()))).collect())
+}
+
+/// Fails if a node cannot be asked, even a fenced one: it may still serve the user.
+fn disconnect(common: &CommonArgs, client: &mut Client, args: &DisconnectArgs) -> Result<String, String> {
+    const ADVICE: &str = "give the settings of the controller listener in --controller-config, or add --brokers-only";
+    let (name, dry_run) = (args.name.strip_prefix("User:").unwrap_or(&args.name), args.dry_run);
     let request = CloseConnectionsRequest::new(&format!("User:{name}"), dry_run.is_on);
-    let mut nodes = brokers(&common.access(TIMEOUT)?, &[])?;
+    let access = common.access(TIMEOUT)?;
+    let mut nodes = brokers(&access, &[])?;
+    let (broker_count, mut failures) = (nodes.len(), Vec::new());
+    if !args.brokers_only {
+        let own = args.controller_config.as_deref().map(|file| options_of_file(Some(file), TIMEOUT.into()));
+        match dedicated_controllers(client, &nodes, &own.transpose()?.unwrap_or(access.options)) {
+            Ok(controllers) => nodes.extend(controllers),
+            Err(why) => failures.push(format!("the controllers are unknown: {why}")),
+        }
+    }
     let results = on_each(&mut nodes, |node| {
         let response = node.client()?.call_version(&request, close_connections::VERSION);
-        let response = response.map_err(|why| format!("{why} (it may be older than Coreline 0.5.0)"))?;
+        let response = response.map_err(|why| format!("{why} (it may run an older version)"))?;
         Ok(check_code(response.error_code, None).map(|()| response.connections)?)
     });
     let count: i64 = results.iter().flatten().sum();
@@ -148,14 +181,18 @@ fn disconnect(common: &CommonArgs, name: &str, dry_run: DryRun) -> Result<String
         counted(count, "connection"),
         printable(name)
     );
-    let failed = nodes
-        .iter()
-        .zip(&results)
-        .filter_map(|(node, result)| Some(format!("broker {}: {}", node.id, result.as_ref().err()?)));
-    match joined(failed, "; ") {
-        failed if !failed.is_empty() => Err(format!("{failed}. {done} on the other brokers")),
+    for (index, (node, result)) in nodes.iter().zip(&results).enumerate() {
+        match result {
+            Err(why) if index < broker_count => failures.push(format!("broker {}: {why}", node.id)),
+            Err(why) => failures.push(format!("controller {}: {why}: {ADVICE}", node.id)),
+            Ok(_) => {}
+        }
+    }
+    let kind = if nodes.len() == broker_count { "broker" } else { "node" };
+    match joined(failures, "; ") {
+        failed if !failed.is_empty() => Err(format!("{failed}. {done} on the other {kind}s")),
         _ if common.json => Ok(format!("{}\n", json!({ "name": name, "connections": count }))),
-        _ => Ok(format!("{done} on {}.\n", counted(nodes.len(), "broker"))),
+        _ => Ok(format!("{done} on {}.\n", counted(nodes.len(), kind))),
     }
 }
 

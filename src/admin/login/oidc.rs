@@ -167,7 +167,8 @@ impl Logins {
             tracing::warn!(user = name.as_str(), "{warning}");
         }
         let proof = Proof::Provider { groups, claim, id_token: logout::hint(id_token) };
-        let session = self.sessions().begin(&name, proof, random, now().plus(settings.session));
+        let session =
+            self.sessions().begin(&name, (proof, self.disconnections.mark()), random, now().plus(settings.session));
         Ok((next, super::set_cookie(&self.cookie_name, &session, provider.has_secure_cookies())))
     }
 }

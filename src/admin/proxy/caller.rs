@@ -114,21 +114,26 @@ impl Caller {
         let cached = self.shared.image.borrow().clone();
         match cached {
             // They may be older than the user.
-            Some((since, image)) if since.elapsed() < IMAGE_AGE_MAX && !self.user.is_deleted(&image.security) => {
-                Ok(image)
-            }
+            Some((since, image)) if since.elapsed() < IMAGE_AGE_MAX && self.why_ended(&image).is_none() => Ok(image),
             _ => self.newest_image().await,
         }
     }
 
-    /// Fails once the user is deleted. That ends its streams, which ask for metadata in each round.
+    /// Fails once the user is deleted or disconnected. That ends its streams, which ask for metadata in each round.
     pub(super) async fn newest_image(&self) -> Result<Arc<ClusterImage>, ApiError> {
         let image = self.shared.app.metadata().await.map_err(|refusal| of_refusal(&refusal))?;
         self.shared.image.replace(Some((Instant::now(), Arc::clone(&image))));
-        if self.user.is_deleted(&image.security) {
-            return Err(of_refusal(&Refusal::new(StatusCode::UNAUTHORIZED, "the user's credential was deleted")));
+        match self.why_ended(&image) {
+            Some(why) => Err(of_refusal(&Refusal::new(StatusCode::UNAUTHORIZED, why))),
+            None => Ok(image),
         }
-        Ok(image)
+    }
+
+    fn why_ended(&self, image: &ClusterImage) -> Option<&'static str> {
+        if self.user.is_deleted(&image.security) {
+            return Some("the user's credential was deleted");
+        }
+        self.shared.app.logins.is_disconnected(&self.user).then_some("an administrator has disconnected the user")
     }
 
     /// Checks a permission before a broker does, so that the error names the ACL and reveals nothing about the resource.

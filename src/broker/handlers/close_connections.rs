@@ -1,8 +1,8 @@
-//! CloseConnections, an API of Coreline: closes the connections of a user to this broker.
+//! CloseConnections, an API of Coreline: closes the connections of a user to this node.
 
 use crate::Shard;
 use crate::cores::messages::{Disconnect, Reply, Request};
-use crate::metrics::disconnect_on_core;
+use crate::metrics::{Meters, disconnect_among, disconnect_on_core};
 use crate::net::RequestContext;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::close_connections::{CloseConnectionsRequest, CloseConnectionsResponse};
@@ -11,28 +11,20 @@ use coreline_security::acl_binding::Operation;
 use coreline_security::{Principal, Resource};
 use coreline_shards::ShardId;
 
+/// Handles the request at a broker: for all its listeners, and its HTTP side.
 pub(super) async fn handle<R: Runtime>(
     shard: &Shard<R>,
     context: &RequestContext,
     request: CloseConnectionsRequest,
 ) -> CloseConnectionsResponse {
-    let mut response = CloseConnectionsResponse::default();
-    match close(shard, context, request).await {
-        Ok(connections) => response.connections = connections,
-        Err(error) => response.error_code = error.code(),
+    let disconnect = match check(context, &request) {
+        Ok(disconnect) => disconnect,
+        Err(error) => return refused(error),
+    };
+    if !request.validate_only {
+        let http_sides = shard.security.iter().filter_map(|security| security.http_logins.get());
+        http_sides.for_each(|logins| logins.add(&disconnect.principal));
     }
-    response
-}
-
-async fn close<R: Runtime>(
-    shard: &Shard<R>,
-    context: &RequestContext,
-    request: CloseConnectionsRequest,
-) -> Result<i64, ErrorCode> {
-    context.rights.check(Operation::Alter, Resource::Cluster)?;
-    let principal = Principal::parse(&request.principal).ok_or(ErrorCode::InvalidRequest)?;
-    let spared = context.session.borrow().peer;
-    let disconnect = Disconnect { principal, spared, only_counts: request.validate_only };
     // A connection may move to a core that has had its turn, so a second round follows.
     let rounds = if request.validate_only { 1 } else { 2 };
     let mut connections = 0;
@@ -41,7 +33,33 @@ async fn close<R: Runtime>(
             connections += on_core(shard, id, &disconnect).await;
         }
     }
-    Ok(connections)
+    CloseConnectionsResponse { error_code: 0, connections }
+}
+
+/// Handles the request at a controller listener, which has these meters.
+pub(crate) async fn handle_by_controller<R: Runtime>(
+    runtime: &R,
+    meters: &Meters,
+    context: &RequestContext,
+    request: CloseConnectionsRequest,
+) -> CloseConnectionsResponse {
+    match check(context, &request) {
+        Ok(disconnect) => CloseConnectionsResponse {
+            error_code: 0,
+            connections: disconnect_among(runtime, meters, &disconnect).await,
+        },
+        Err(error) => refused(error),
+    }
+}
+
+fn refused(error: ErrorCode) -> CloseConnectionsResponse {
+    CloseConnectionsResponse { error_code: error.code(), connections: 0 }
+}
+
+fn check(context: &RequestContext, request: &CloseConnectionsRequest) -> Result<Disconnect, ErrorCode> {
+    context.rights.check(Operation::Alter, Resource::Cluster)?;
+    let principal = Principal::parse(&request.principal).ok_or(ErrorCode::InvalidRequest)?;
+    Ok(Disconnect { principal, spared: context.session.borrow().peer, only_counts: request.validate_only })
 }
 
 async fn on_core<R: Runtime>(shard: &Shard<R>, core: ShardId, disconnect: &Disconnect) -> i64 {

@@ -27,7 +27,7 @@ mod alter_replica_log_dirs;
 mod alter_roles;
 mod alter_user_scram_credentials;
 pub(crate) mod api_versions;
-mod close_connections;
+pub(crate) mod close_connections;
 mod compact_topic;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;

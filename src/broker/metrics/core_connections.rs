@@ -1,5 +1,6 @@
 //! The open connections of one core, for DescribeConnections.
 
+use super::meters::Meters;
 use super::steps::Steps;
 use crate::Shard;
 use crate::cores::messages::Disconnect;
@@ -34,10 +35,19 @@ pub(crate) async fn core_connections<R: Runtime>(shard: &Shard<R>, filter: &str)
     }
 }
 
-/// Closes connections of a core, in short steps. Returns their number.
+/// Closes connections of a core, also at the controller listener. Returns their number.
 pub(crate) async fn disconnect_on_core<R: Runtime>(shard: &Shard<R>, disconnect: &Disconnect) -> i64 {
+    let mut count = disconnect_among(&shard.runtime, &shard.meters, disconnect).await;
+    if let Some(meters) = shard.meters.controller_listener.get() {
+        count += disconnect_among(&shard.runtime, meters, disconnect).await;
+    }
+    count
+}
+
+/// Closes connections of the listeners that have these meters, in short steps. Returns their number.
+pub(crate) async fn disconnect_among<R: Runtime>(runtime: &R, meters: &Meters, disconnect: &Disconnect) -> i64 {
     let (mut count, mut next) = (0, 0);
-    let steps = Steps::begin(&shard.runtime, &shard.meters.longest_scrape_step);
+    let steps = Steps::begin(runtime, &meters.longest_scrape_step);
     let mut closes = |principal: &Principal, peer: SocketAddr| {
         let is_meant = *principal == disconnect.principal && peer != disconnect.spared;
         count += i64::from(is_meant);
@@ -45,7 +55,7 @@ pub(crate) async fn disconnect_on_core<R: Runtime>(shard: &Shard<R>, disconnect:
     };
     'all: loop {
         for _ in 0..STEP {
-            let open = shard.meters.open_connections();
+            let open = meters.open_connections();
             let Some(number) = open.and_then(|open| open.close_from(next, &mut closes)) else { break 'all };
             next = number + 1;
         }

@@ -93,6 +93,8 @@ pub struct Meters {
     pub topic_peaks: RefCell<TopicPeaks>,
     /// The records that readers have missed in the partitions of this shard.
     pub(crate) skips: coreline_usage::Skips,
+    /// The meters of the controller listener, which lead to its connections. Only the controller's shard has them.
+    pub(crate) controller_listener: OnceCell<Rc<Self>>,
     /// Errors in responses.
     errors: RefCell<Errors>,
     /// What Fetch requests have read.

@@ -52,7 +52,7 @@ mod topic_metrics;
 mod write_page;
 
 pub(crate) use core_connections::core_connections;
-pub(crate) use core_connections::disconnect_on_core;
+pub(crate) use core_connections::{disconnect_among, disconnect_on_core};
 pub(crate) use core_load::core_load;
 pub(crate) use core_load::signed;
 pub(crate) use core_traffic::{LISTED_CLIENTS_MAX, core_traffic};

@@ -31,7 +31,7 @@ impl Logins {
     /// Returns the user of a request's session, and its [`hint`], if the session began at the provider.
     fn single_sign_on_session(&self, head: &Head) -> Option<(String, Option<Secret>)> {
         match self.sessions().find(cookie(head, &self.cookie_name)?, now())? {
-            (user, Proof::Provider { id_token, .. }) => Some((user.to_owned(), id_token.clone())),
+            (user, (Proof::Provider { id_token, .. }, _)) => Some((user.to_owned(), id_token.clone())),
             _ => None,
         }
     }

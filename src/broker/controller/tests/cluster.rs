@@ -105,7 +105,9 @@ async fn run_process(rt: SimRuntime, config: Arc<BrokerConfig>, running: Running
     let listener = config.quorum.listener.iter().map(|listener| listener.security.clone());
     let security = ServerSecurity::new(listener.collect(), None);
     security.load(&Blocking::inline()).await.expect("there are no certificates");
-    serve_nodes(&rt, ShardId(0), &config, &controller, security, None).await.expect("the port is free");
+    serve_nodes(&rt, ShardId(0), &config, &controller, (security, Rc::default()), None)
+        .await
+        .expect("the port is free");
     let handle = controller.start().await.expect("the files are whole");
     let address = Endpoint { host: rt.ip().to_string(), port: BROKER_PORT };
     controller.broker().register(address, Vec::new()).await.expect("registers");
@@ -628,7 +630,7 @@ fn a_node_that_has_not_read_its_metadata_yet_does_not_look_like_a_new_one() {
     let nodes = on_node(&cluster.world, node, async move |rt: SimRuntime| {
         let opened = Controller::open_with(rt.clone(), Arc::clone(&config), fatal(), helpers(), LOG_BYTES);
         let controller = opened.await.expect("the directory is formatted");
-        serve_nodes(&rt, ShardId(0), &config, &controller, ServerSecurity::plaintext(), None)
+        serve_nodes(&rt, ShardId(0), &config, &controller, (ServerSecurity::plaintext(), Rc::default()), None)
             .await
             .expect("the port is free");
         let before = controller.node.view().me;
