@@ -47,6 +47,14 @@ impl<'a> Granted<'a> {
         Self(scope.unwrap_or_default().split(' ').collect())
     }
 
+    /// Returns a scope that is not confirmed, if the console asks for several of the provider's own. Each of those may release a
+    /// part of the groups, so that a claim does not prove that none is missing.
+    pub(super) fn unstated_part<'w>(&self, wanted: &'w str) -> Option<&'w str> {
+        let is_own = |scope: &&str| !IDENTITY.contains(scope) && !WITHOUT_CLAIMS.contains(scope);
+        let own: Vec<&str> = wanted.split(' ').filter(is_own).collect();
+        own.iter().copied().find(|scope| own.len() > 1 && self.of(scope) == Grant::Unstated)
+    }
+
     pub(super) fn of(&self, wanted: &str) -> Grant {
         let has_word = |word: &str| self.0.iter().any(|granted| last_word(granted).eq_ignore_ascii_case(word));
         if self.0.contains(&wanted) || WITHOUT_CLAIMS.contains(&wanted) {
@@ -76,6 +84,18 @@ impl<'a> Granted<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_of_several_scopes_for_groups_may_have_been_removed() {
+        for (wanted, scope, expected) in [
+            ("openid profile email groups", None, None),
+            ("openid email teams projects", None, Some("teams")),
+            ("openid email teams projects", Some("teams"), Some("projects")),
+            ("openid email teams projects", Some("teams projects"), None),
+        ] {
+            assert_eq!(Granted::new(scope).unstated_part(wanted), expected, "{wanted}: {scope:?}");
+        }
+    }
 
     #[test]
     fn scopes_are_read_as_providers_report_them() {

@@ -174,7 +174,8 @@ impl Evidence<'_> {
     /// Describes a scope that the user may have removed. Some of the groups may come only with it.
     fn withheld_scope(&self) -> Option<String> {
         let granted = self.granted();
-        self.settings.scope.split(' ').find(|scope| granted.of(scope) == Grant::Withheld).map(unconfirmed)
+        let withheld = self.settings.scope.split(' ').find(|scope| granted.of(scope) == Grant::Withheld);
+        withheld.or_else(|| granted.unstated_part(&self.settings.scope)).map(unconfirmed)
     }
 
     /// Describes an access token that proves nothing, but names other groups than those that are `known`.
@@ -212,7 +213,7 @@ mod tests {
             ("coreline.http.oidc.client.id", "me"),
             ("coreline.http.oidc.redirect.url", "https://node/console/login/callback"),
             ("coreline.http.oidc.user.claim", "email"),
-            ("coreline.http.oidc.scopes", "email,groups"),
+            ("coreline.http.oidc.scopes", login["asked"].as_str().unwrap_or("email,groups")),
         ]);
         let mut roles = Roles::default();
         roles.configure(ENABLE, Some("true"));
@@ -241,6 +242,7 @@ mod tests {
             (json!({"id": {"groups": ["a"]}, "info": 401, "foreign": {"groups": ["a"]}}), "a", ""),
             (json!({"id": {"groups": ["a"]}, "foreign": {"groups": ["b"]}}), "unknown", "add the claim to ID tokens"),
             (json!({"id": {"groups": ["a"]}, "scope": "openid email"}), "unknown", "the scope groups"),
+            (json!({"id": {"groups": ["a"]}, "scope": null, "asked": "groups,teams"}), "unknown", "the scope groups"),
             (json!({"id": {"groups": null}, "info": {"groups": ["b"]}}), "b", ""),
             (json!({"id": {"groups": []}, "access": {"groups": ["c"]}}), "c", ""),
             (json!({"info": 401, "access": {"groups": ["c"]}, "scope": null}), "c", ""),
