@@ -36,13 +36,22 @@ impl Logins {
         }
     }
 
-    /// Returns true if the session of a request began at the provider.
+    /// Returns the cookie of a request whose user has logged out here, and may still log out at the provider.
+    fn pending_logout<'a>(&self, head: &'a Head) -> Option<&'a str> {
+        cookie(head, &self.cookie_name).filter(|cookie| self.logouts().find(cookie, now()).is_some())
+    }
+
+    /// Returns true if the session of a request began at the provider, and has not ended there.
     pub(crate) fn has_single_sign_on_session(&self, head: &Head) -> bool {
-        self.single_sign_on_session(head).is_some()
+        self.single_sign_on_session(head).is_some() || self.pending_logout(head).is_some()
     }
 
     /// Ends the session of a request, if it has one. Returns the `Set-Cookie` header that deletes or replaces its cookie.
     pub(crate) fn log_out(&self, head: &Head) -> HeaderValue {
+        // A second logout, as from another tab, must not drop the ID token.
+        if let Some(value) = self.pending_logout(head) {
+            return self.session_cookie(head, &format!("{value}; Max-Age={}", KEPT.as_secs()));
+        }
         let session = self.single_sign_on_session(head);
         let deletion = self.end_session(head);
         let (Some((user, id_token)), Ok(random)) = (session, random()) else { return deletion };

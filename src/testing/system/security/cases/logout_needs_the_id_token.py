@@ -35,6 +35,8 @@ with GuardedTopics() as node:
     if not CONTROL:
         node.expect("another browser", hint(Browser()), None)
         node.expect("the provider's response", bob.get(f"{node.console}/console/login/end", timeout=60).status_code, 200)
+        again = alice.post(f"{node.console}/console/logout", headers={"Origin": node.console}, timeout=60)
+        node.expect("a second logout", (node.in_console(alice), "/console/login/end" in again.text), (NOTHING, True))
         node.expect("the own token, once", [hint(alice) == provider.id_tokens[0], hint(alice)], [True, None])
         node.expect("a token that is too long for an address", hint(logged_out("carol", padding="x" * 8000)), None)
         node.expect_warning("id_token_hint", "7 KiB")
