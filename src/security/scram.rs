@@ -113,6 +113,18 @@ fn xor(a: &[u8], b: &[u8]) -> Vec<u8> {
 }
 
 impl ScramHash {
+    /// Checks the length of a salted password. No password leads to another one, and a short one can be guessed.
+    ///
+    /// # Errors
+    /// Says which length was expected.
+    pub fn check_salted(self, salted_password: &[u8]) -> Result<(), String> {
+        let (expected, found) = (self.len(), salted_password.len());
+        if found == expected {
+            return Ok(());
+        }
+        Err(format!("expected a salted password of {expected} bytes for {}, got {found}", self.name()))
+    }
+
     /// Returns the number of bytes of a hash.
     const fn len(self) -> usize {
         match self {

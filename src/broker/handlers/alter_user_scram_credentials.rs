@@ -142,8 +142,11 @@ fn check_upsertion(upsertion: &ScramCredentialUpsertion) -> Result<ScramAlterati
     if iterations > *ITERATIONS.end() {
         return unacceptable("Too many iterations");
     }
-    if salt.is_empty() || salt.len() > SALT_BYTES_MAX || salted_password.is_empty() {
-        return unacceptable("The salt and the salted password must not be empty, and the salt must not be too long");
+    if salt.is_empty() || salt.len() > SALT_BYTES_MAX {
+        return unacceptable("The salt must be neither empty nor too long");
+    }
+    if let Err(why) = hash.check_salted(salted_password) {
+        return unacceptable(&why);
     }
     let salted_password = Secret::new(salted_password.to_vec());
     let credential = ScramCredential::from_salted(hash, &salted_password, salt.to_vec(), iterations);

@@ -105,7 +105,7 @@ fn credentials_are_checked_before_they_are_stored() {
             |name, mechanism| ScramCredentialDeletion::default().with_name(text(name)).with_mechanism(mechanism);
         let upsertion = |name, mechanism, iterations| {
             let upsertion = ScramCredentialUpsertion::default().with_name(text(name)).with_salt("salt".into());
-            let upsertion = upsertion.with_salted_password("salted".into());
+            let upsertion = upsertion.with_salted_password(vec![7; if mechanism == 2 { 64 } else { 32 }].into());
             upsertion.with_mechanism(mechanism).with_iterations(iterations)
         };
         let request = m::AlterUserScramCredentialsRequest::default()
@@ -118,6 +118,7 @@ fn credentials_are_checked_before_they_are_stored() {
                 upsertion("new", 2, 16_384),
                 upsertion("no salt", 1, 4096).with_salt("".into()),
                 upsertion("odd", 1, 4096),
+                upsertion("short", 1, 4096).with_salted_password("abc".into()),
                 upsertion("two", 1, 4096),
                 upsertion("two", 2, 4096),
             ]);
@@ -132,6 +133,7 @@ fn credentials_are_checked_before_they_are_stored() {
             ("new", 0),
             ("no salt", unacceptable),
             ("odd", ErrorCode::UnsupportedSaslMechanism.code()),
+            ("short", unacceptable),
             ("two", twice),
         ];
         assert_eq!(found, expected);

@@ -74,6 +74,7 @@ fn first_user(text: &str) -> Result<SecurityChange, String> {
         }
         (None, Some(salted), Some(salt)) => {
             let salted = base64::decode(&salted).ok_or("Failed to decode given saltedPassword: expected base64")?;
+            hash.check_salted(&salted)?;
             (Secret::new(salted), salt)
         }
         (None, Some(_), None) => return Err("You must supply 'salt' with 'saltedpassword' to add-scram".to_owned()),
@@ -155,6 +156,7 @@ mod tests {
             ("SCRAM-SHA-256=[name=a]", "You must supply one of 'password' or 'saltedpassword' to add-scram"),
             ("SCRAM-SHA-256=[name=a,password=]", "You must supply one of 'password' or 'saltedpassword'"),
             ("SCRAM-SHA-256=[name=a,saltedpassword=hunter2]", "You must supply 'salt' with 'saltedpassword'"),
+            ("SCRAM-SHA-256=[name=a,salt=YQ==,saltedpassword=YWJj]", "expected a salted password of 32 bytes"),
             ("SCRAM-SHA-256=[name=a,salt=YQ==,saltedpassword=hunter!2]", "Failed to decode given saltedPassword"),
             ("SCRAM-SHA-256=[name=a,salt=!,password=hunter2]", "Failed to decode given salt"),
             ("SCRAM-SHA-256=[name=a,password=hunter2,x=1,y=2]", "Unknown SCRAM configurations: x, y"),

@@ -46,7 +46,7 @@ pub(super) struct Format {
     #[arg(short, long = "feature", value_name = "NAME=LEVEL")]
     features: Vec<String>,
     /// A SCRAM credential that is available from the first startup: SCRAM-SHA-256=[name=alice,password=alice-secret],
-    /// or SCRAM-SHA-512=[name=alice,iterations=8192,salt="N3E=",saltedpassword="YCE="]. May be repeated. If several
+    /// or SCRAM-SHA-512=[name=alice,iterations=8192,salt="BASE64",saltedpassword="BASE64"]. May be repeated. If several
     /// controllers bootstrap a cluster, the credentials of the first active one apply, so use the same flags on all.
     #[arg(short = 'S', long, value_name = "MECHANISM=[USER]")]
     add_scram: Vec<SecretText>,
