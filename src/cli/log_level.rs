@@ -68,7 +68,9 @@ fn change_and_describe(node: &mut NodeClient, args: &LogLevelArgs) -> Result<Lev
         if let Some(refused) =
             change_settings(client, Kind::BrokerLogger.resource(), &name, changes, args.dry_run.mode())?
         {
-            return Err(error_reason(refused.error_code, refused.error_message.as_deref()));
+            let why = error_reason(refused.error_code, refused.error_message.as_deref());
+            let resets_root = args.reset.iter().any(|logger| logger == ROOT_LOGGER);
+            return Err(if resets_root { format!("{why}; run `coreline log-level info` instead") } else { why });
         }
     }
     let found = described(client, Kind::BrokerLogger, &name)?;

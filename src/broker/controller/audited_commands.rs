@@ -190,7 +190,9 @@ fn items(command: &Command, change: Option<&Change>, image: &ClusterImage) -> Ve
         (_, Some(Change::Secure(title, words))) => {
             let verb = if title.ends_with("created") { Verb::Create } else { Verb::Update };
             let action = Action::new(verb, title.split(' ').next().unwrap_or_default(), title);
-            words.iter().map(|(name, details)| (action, name.clone(), details.clone())).collect()
+            // The log has no field for the kind of a resource, so its words name that, too.
+            let bare = |name: &str| name.strip_prefix("role ").unwrap_or(name).to_owned();
+            words.iter().map(|(name, details)| (action, bare(name), details.clone())).collect()
         }
         _ => one(Verb::Update, "cluster", "metadata changed", ""),
     }

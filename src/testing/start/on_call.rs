@@ -266,7 +266,8 @@ fn log_levels_change_while_a_node_runs() {
     // A request with an invalid part changes nothing.
     assert!(configs(&["--alter", "--add-config", "root=LOUD"]).1.contains("not a supported log level"));
     assert!(node.fails(&["log-level", "off", "kafka.server=info"], "").contains("Logger kafka.server does not exist!"));
-    assert!(node.fails(&["log-level", "--reset", "root"], "").contains("root logger is not allowed"));
+    let refusal = node.fails(&["log-level", "--reset", "root"], "");
+    assert!(refusal.contains("root logger is not allowed") && refusal.contains("coreline log-level info"), "{refusal}");
     let levels = &node.json(&["log-level", "--reset", "coreline.broker", "--json"])[0]["levels"];
     assert_eq!([&levels["root"], &levels["coreline.broker.net"]], ["WARN", "WARN"]);
     assert!(!creation_is_logged("c"));

@@ -65,7 +65,7 @@ with Cluster("coreline.audit.enable=true", "coreline.journal.preallocate=off", "
     step("AlterClientQuotas", "quota changed", "user alice", "quota set --user alice producer_byte_rate=10MiB")
     step("AlterUserScramCredentials", "credential changed", "user bob", lambda: command("user create bob --mechanism SCRAM-SHA-256", input="bob-secret\n"))
     step("DescribeConnections", "connections closed", "User:bob", "user disconnect bob", count=None)
-    step("AlterRoles", "role changed", "role staff", "role add staff bob")
+    step("AlterRoles", "role changed", "staff", "role add staff bob")
     token = step("CreateDelegationToken", "token created", None, "kafka-delegation-tokens --create --max-life-time-period -1")
     hmac = re.search(r"\S{86}==", token)[0]
     step("RenewDelegationToken", "token expiry changed", None, f"kafka-delegation-tokens --renew --renew-time-period -1 --hmac {hmac}")
