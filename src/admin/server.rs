@@ -132,9 +132,9 @@ pub struct Unread<'a> {
 pub struct Tls(pub HttpCertificate);
 
 impl Tls {
-    async fn acceptor(&self) -> TlsAcceptor {
+    async fn acceptor(&self) -> std::io::Result<TlsAcceptor> {
         // Files are read on this thread: they are small, and nobody waits for microseconds here.
-        TlsAcceptor::from(self.0.current(now(), &Blocking::inline()).await)
+        self.0.current(now(), &Blocking::inline()).await.map(TlsAcceptor::from).map_err(std::io::Error::other)
     }
 }
 
@@ -254,7 +254,7 @@ impl Server {
         let handshake = async {
             stream.peek(&mut [0]).await?;
             slot.wait_for_client(TRANSFER_GRACE);
-            tls.acceptor().await.accept(stream).await
+            tls.acceptor().await?.accept(stream).await
         };
         match timeout(HANDSHAKE_MAX, handshake).await {
             Ok(Ok(stream)) => {

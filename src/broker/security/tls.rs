@@ -139,7 +139,7 @@ impl TlsServer {
         // Before it takes a place: silent clients keep nobody out.
         handshake::wait_for_client(runtime, &stream).await.map_err(failed)?;
         let _place = self.places.take(runtime).await;
-        let config = self.files.current(runtime.now(), helpers).await;
+        let config = self.files.current(runtime.now(), helpers).await.map_err(log_and_refuse)?;
         let now = config.time_provider.current_time().map_or(0, |now| now.as_secs());
         let session = TlsSession::server(config).map_err(|error| refused(&error.to_string()))?;
         let stream = handshake::complete(runtime, helpers, stream, session).await.map_err(failed)?;
@@ -179,7 +179,10 @@ impl HttpCertificate {
     }
 
     /// Returns the newest configuration.
-    pub async fn current(&self, now: Monotonic, helpers: &Blocking) -> Arc<ServerConfig> {
+    ///
+    /// # Errors
+    /// The trust store of the settings cannot be loaded.
+    pub async fn current(&self, now: Monotonic, helpers: &Blocking) -> Result<Arc<ServerConfig>, String> {
         self.0.current(now, helpers).await
     }
 }
@@ -230,7 +233,7 @@ impl TlsClient {
             Err(_) if !self.checks_host => ServerName::from(stream.peer_addr().ip()),
             Err(_) => return Err(refused(&format!("{host:?} is neither a host name nor an address"))),
         };
-        let config = self.files.current(runtime.now(), helpers).await;
+        let config = self.files.current(runtime.now(), helpers).await.map_err(|why| refused(&why))?;
         let session = TlsSession::client(config, name).map_err(|error| refused(&error.to_string()))?;
         let connected = handshake::complete(runtime, helpers, stream, session).await;
         connected.map_err(|error| refused(&why_server_failed(&error)))

@@ -2,6 +2,9 @@
 //!
 //! A handshake looks at the files if nobody has for ten seconds: a node without new connections needs no new
 //! certificate. After a change of the dynamic settings, all handshakes wait for the new stores.
+//!
+//! If files cannot be loaded, the previous ones stay in use, unless the settings name another trust store by now. The previous one
+//! may have a CA that is no longer to be trusted, so handshakes are refused until the new one is there.
 
 use crate::security::secret_files::warn_if_open;
 use coreline_io::Monotonic;
@@ -42,6 +45,10 @@ struct Shared<C> {
 #[derive(Debug)]
 struct Current<C> {
     config: Arc<C>,
+    /// The trust store of `config`.
+    trust_store: Option<Store>,
+    /// Why `config` may not be used.
+    distrust: Option<String>,
     /// The files that were read last, also if they were useless: each change gets one warning.
     versions: Versions,
     /// The changes of the dynamic settings that were seen by then.
@@ -71,21 +78,29 @@ impl<C: Send + Sync + 'static> CertificateFiles<C> {
         let read = move || -> Result<Self, String> {
             let (changes, newest) = settings.current();
             let versions = versions(&newest);
-            let config = match configure(&newest, make) {
-                Err(why) if newest != settings => {
-                    tracing::warn!("failed to load a dynamic store; using those of the configuration file: {why}");
-                    configure(&settings, make)?
-                }
-                config => config?,
+            let loaded = |from: &TlsSettings| {
+                let (config, trust_store) = (configure(from, make)?, from.trust_store.clone());
+                Ok::<_, String>(Current { config, trust_store, distrust: None, versions, changes })
             };
-            let (current, renewing) = (Mutex::new(Current { config, versions, changes }), Mutex::new(()));
+            let current = match loaded(&newest) {
+                Err(why) if newest != settings => {
+                    let mut of_file = loaded(&settings)?;
+                    of_file.fails_to_become(&newest, &why);
+                    of_file
+                }
+                current => current?,
+            };
+            let (current, renewing) = (Mutex::new(current), Mutex::new(()));
             Ok(Self(Arc::new(Shared { settings, make, current, renewing, looked_at: AtomicU64::new(0) })))
         };
         helpers.run(read).await.map_err(|error| error.to_string())?
     }
 
     /// Returns the newest configuration.
-    pub(super) async fn current(&self, now: Monotonic, helpers: &Blocking) -> Arc<C> {
+    ///
+    /// # Errors
+    /// The trust store of the settings cannot be loaded.
+    pub(super) async fn current(&self, now: Monotonic, helpers: &Blocking) -> Result<Arc<C>, String> {
         let looked_at = self.0.looked_at.load(Ordering::Relaxed);
         let is_due = now.since(Monotonic { nanos: looked_at }) >= LOOK_AGAIN;
         // Other handshakes do not wait for the one that looks.
@@ -96,7 +111,20 @@ impl<C: Send + Sync + 'static> CertificateFiles<C> {
             // If this fails, the certificate stays.
             let _ = helpers.run(move || shared.renew()).await;
         }
-        Arc::clone(&self.0.current().config)
+        let current = self.0.current();
+        current.distrust.clone().map_or_else(|| Ok(Arc::clone(&current.config)), Err)
+    }
+}
+
+impl<C> Current<C> {
+    /// Decides whether the configuration stays in use, although the `wanted` one cannot be loaded.
+    fn fails_to_become(&mut self, wanted: &TlsSettings, why: &str) {
+        self.distrust = (wanted.trust_store != self.trust_store)
+            .then(|| format!("connections are refused until the stores of the dynamic settings can be loaded: {why}"));
+        match &self.distrust {
+            Some(distrust) => tracing::warn!("{distrust}"),
+            None => tracing::warn!("failed to reload the certificates; the previous ones remain in use: {why}"),
+        }
     }
 }
 
@@ -121,9 +149,11 @@ impl<C> Shared<C> {
         match config {
             Ok(config) => {
                 current.config = config;
+                current.trust_store = settings.trust_store;
+                current.distrust = None;
                 tracing::info!("reloaded the certificates; new connections will use them");
             }
-            Err(why) => tracing::warn!("failed to reload the certificates; the previous ones remain in use: {why}"),
+            Err(why) => current.fails_to_become(&settings, &why),
         }
     }
 }
@@ -216,6 +246,37 @@ pub(super) fn read_quietly(settings: &TlsSettings) -> Result<StoreFiles, String>
 mod tests {
     use super::*;
     use std::os::unix::fs::PermissionsExt;
+
+    #[test]
+    fn a_trust_store_that_was_replaced_is_not_used_again() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let [old, new] = ["old.pem", "new.pem"].map(|name| directory.path().join(name));
+        let with = |path: &Path| {
+            let find = |key: &str| match key {
+                "ssl.truststore.location" => Some(path.display().to_string()),
+                "ssl.truststore.type" => Some("PEM".to_owned()),
+                _ => None,
+            };
+            TlsSettings::read(&find).expect("valid")
+        };
+        fs::write(&old, "old").expect("written");
+        let (settings, helpers) = (with(&old), Blocking::inline());
+        let world = coreline_io::sim::SimWorld::new(1, coreline_io::sim::SimOptions::default());
+        let make: Make<Vec<u8>> = |_, files| Ok(Arc::new(files.trust_store.clone().unwrap_or_default()));
+        let files = world.block_on(CertificateFiles::load(&settings, make, &helpers)).expect("readable");
+        let trusted = |seconds| {
+            let now = Monotonic::default().plus(Duration::from_secs(seconds));
+            world.block_on(files.current(now, &helpers)).map(|text| text.to_vec())
+        };
+        assert_eq!(trusted(0), Ok(b"old".to_vec()));
+        let trust_store = with(&new).trust_store;
+        settings.dynamic.set(Some(coreline_security::settings::Stores { key_store: None, trust_store }));
+        assert!(trusted(1).is_err_and(|why| why.contains("new.pem cannot be read")));
+        fs::write(&new, "new").expect("written");
+        assert_eq!(trusted(20), Ok(b"new".to_vec()));
+        fs::remove_file(&new).expect("removed");
+        assert_eq!(trusted(40), Ok(b"new".to_vec()), "it is still the one of the settings");
+    }
 
     /// Otherwise, a file that could not be read would never be read again.
     #[test]
