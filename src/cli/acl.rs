@@ -6,7 +6,7 @@ use super::kafka::acls::bindings::{check_flags, entries_by_resource, parse_princ
 use super::kafka::acls::{EntryFlags, ResourceFlags};
 use super::table::{joined, table};
 use crate::dry_run::DryRun;
-use crate::terminal::note;
+use crate::refusal::refusal;
 use coreline_client::acls::{Bindings, Entry, Resource, create, delete, describe};
 use coreline_client::in_words::{not_found, printable};
 use coreline_client::{call_coreline, error_reason};
@@ -58,6 +58,9 @@ enum Action {
         resources: ResourceFlags,
         #[command(flatten)]
         entries: EntryFlags,
+        /// Also add a denial for a group while groups are off, so that it applies from the moment when they are enabled.
+        #[arg(long)]
+        accept_exposure: bool,
         #[command(flatten)]
         dry_run: DryRun,
     },
@@ -90,9 +93,12 @@ pub(crate) fn run(args: &AclArgs) -> Result<String, String> {
             }
             ("", found)
         }
-        Action::Add { resources, entries, dry_run } => {
+        Action::Add { resources, entries, accept_exposure, dry_run } => {
             let wanted = wanted(resources, entries, true)?;
             check_meaning(&wanted, entries)?;
+            if !accept_exposure {
+                check_denials(connect, &wanted)?;
+            }
             let mut client = connect()?;
             if dry_run.is_on {
                 // This fails if the cluster has no authorizer.
@@ -102,7 +108,6 @@ pub(crate) fn run(args: &AclArgs) -> Result<String, String> {
                     .iter()
                     .try_for_each(|(resource, entries)| create(&mut client, resource, entries, error_reason))?;
             }
-            warn_of_dormant_denials(&mut client, &wanted);
             (dry_run.words("Added:\n", "Would add:\n"), wanted)
         }
         Action::Remove { resources, entries, all, dry_run } => {
@@ -158,15 +163,15 @@ fn check_meaning(added: &Bindings, flags: &EntryFlags) -> Result<(), String> {
     }
 }
 
-fn warn_of_dormant_denials(client: &mut Client, added: &Bindings) {
-    let warnings: Vec<_> = acls_of(added).filter_map(|acl| Some((dormant_denial(&acl)?, acl.principal.name))).collect();
+/// Refuses a denial for a group while groups are off.
+fn check_denials(connect: impl FnOnce() -> Result<Client, String>, added: &Bindings) -> Result<(), String> {
+    let Some((why, role)) = acls_of(added).find_map(|acl| Some((dormant_denial(&acl)?, acl.principal.name))) else {
+        return Ok(());
+    };
     // Kafka closes the connection instead of answering. Its authorizer may be one that knows groups.
-    let are_groups_off = warnings.first().is_some_and(|(_, role)| {
-        let request = DescribeRolesRequest { role: role.clone(), user: String::new() };
-        call_coreline(client, &request).is_ok_and(|roles| roles.error_code == 0 && !roles.is_enabled)
-    });
-    for (warning, _) in warnings.iter().filter(|_| are_groups_off) {
-        note(format_args!("WARNING: {}", printable(warning)));
+    match call_coreline(&mut connect()?, &DescribeRolesRequest { role, user: String::new() }) {
+        Ok(roles) if roles.error_code == 0 && !roles.is_enabled => Err(refusal(&why, &["--accept-exposure"])),
+        _ => Ok(()),
     }
 }
 

@@ -12,7 +12,7 @@ use coreline_security::{Acl, Acls, Groups, Principal};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// Says that a denial for a group has no effect while groups are off. That is no mistake: with the denials in place first, enabling
+/// Says that a denial for a group has no effect while groups are off. That may be meant: with the denials in place first, enabling
 /// groups opens nothing that they should close.
 pub fn dormant_denial(acl: &Acl) -> Option<String> {
     (acl.permission == Permission::Deny && acl.principal.is_group()).then(|| {

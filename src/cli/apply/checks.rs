@@ -57,7 +57,12 @@ pub(super) fn check(
             Err(why) if plan.added_acls.contains(acl) => found.problems.push(problem(why)),
             // An export of the cluster must stay applicable.
             Err(why) => found.warnings.push(problem(why)),
-            Ok(()) => found.warnings.extend(dormant_denial(acl).filter(|_| are_groups_off).map(problem)),
+            Ok(()) => match dormant_denial(acl).filter(|_| are_groups_off) {
+                Some(why) if plan.added_acls.contains(acl) => {
+                    found.exposures.push(format!("adds a denial without effect: {why}"));
+                }
+                dormant => found.warnings.extend(dormant.map(problem)),
+            },
         }
     }
     if are_groups_off && !plan.added_members.is_empty() {
@@ -67,7 +72,7 @@ pub(super) fn check(
     let changes_acls = plan.added_acls.len() + plan.removed_acls.len() > 0;
     let changes_roles = plan.added_members.len() + plan.removed_members.len() > 0 || plan.settings.contains_key(ENABLE);
     if now.acls.is_some() && (changes_acls || changes_roles) {
-        found.exposures = rights.exposures(plan);
+        found.exposures.extend(rights.exposures(plan));
         let section = Item::Section(if changes_acls { "acls" } else { "roles" });
         found.problems.extend(refusal_of_rights(cluster, &rights, plan, named)?.map(|why| file.problem(&section, why)));
     }

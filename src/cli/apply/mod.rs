@@ -57,7 +57,7 @@ pub(crate) struct ApplyArgs {
     /// Allow changes that delete records.
     #[arg(long)]
     accept_loss: bool,
-    /// Allow changes that lift a denial, or delete the last ACL of a resource.
+    /// Allow changes that lift a denial, add one without effect, or delete the last ACL of a resource.
     #[arg(long)]
     accept_exposure: bool,
     /// Your own principal, such as User:alice, which must not be locked out. Only Kafka's brokers do not tell it.

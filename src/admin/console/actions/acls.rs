@@ -11,6 +11,7 @@ use coreline_client::acls::{Entry, Resource, create, delete};
 use coreline_client::error_reason;
 use coreline_security::acl_binding::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind, WILDCARD};
 use coreline_security::acl_matching::check_host;
+use coreline_security::roles::ENABLE;
 use coreline_security::{Acl, Principal, acl_mistakes};
 use maud::html;
 use std::collections::BTreeSet;
@@ -123,6 +124,12 @@ fn plan(input: &Input, adds: bool) -> Result<Plan, Refusal> {
     }
     if adds {
         check_host(&acl.host).and_then(|()| acl_mistakes::check(&acl)).map_err(Refusal::wrong)?;
+    }
+    let are_groups_on = input.image.security.acls.roles().are_enabled();
+    if adds && permission == Permission::Deny && acl.principal.is_group() && !are_groups_on {
+        return Err(conflict(format!(
+            "this would deny nothing, because groups and roles are off: set {ENABLE}=true first"
+        )));
     }
     if adds && operation != Operation::All && !resource.operations().contains(&operation) {
         let expected: Vec<_> = resource.operations().iter().map(|operation| operation.name()).collect();

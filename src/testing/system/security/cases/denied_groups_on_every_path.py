@@ -47,7 +47,7 @@ with secured(count=3) as cluster:
     cluster.create("salaries", [[2]])
     create_user(cluster, "eve")
     cluster.run("acl", "add", "--allow-principal", "User:*", "--operation", "Read", "--topic", "salaries")
-    cluster.run("acl", "add", "--deny-principal", "Group:interns", "--topic", "salaries")
+    cluster.run("acl", "add", "--deny-principal", "Group:interns", "--topic", "salaries", "--accept-exposure")
     cluster.run("role", "add", "interns", "eve")
     expect("the SCRAM user is known", lambda: all(is_let_in(ScramUser(cluster, "eve", i)) for i in cluster.ids), True)
     by_role = [ScramUser(cluster, "eve", i) for i in cluster.ids]

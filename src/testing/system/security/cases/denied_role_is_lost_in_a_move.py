@@ -21,7 +21,7 @@ def refusal(*words):
 with old, new:
     old.begin(), new.begin()
     old.create("salaries", [[1]]), old.produce("salaries", [0] * 5, 10)
-    old.run("acl", "add", "--allow-principal", "User:*", "--deny-principal", "Group:interns", "--operation", "Read", "--topic", "salaries")
+    old.run("acl", "add", "--allow-principal", "User:*", "--deny-principal", "Group:interns", "--operation", "Read", "--topic", "salaries", "--accept-exposure")
     create, steps = ("mirror", "create", "move", "--from", old.servers), {}
     steps["a denial without effect is no obstacle"] = not refusal("mirror", "plan", "--from", old.servers)
     old.run(*ENABLE), old.run("role", "add", "interns", "eve")

@@ -3,7 +3,7 @@
 The user may read all topics. An operator denies the topic 'pii-*', as a literal name that no topic can have; or denies
 user:ANONYMOUS in lower case; or denies Group:contractors, a role of the user, while groups are off.
 
-Expected: the first two commands are refused, the third warns, and each names the right form.
+Expected: all commands are refused, and each names the right form.
 With --control, each denial names User:ANONYMOUS and the whole topic: it applies, and there is no warning.
 """
 
@@ -28,5 +28,5 @@ with Cluster(*ONE, *ACLS, count=1) as cluster:
         added = attempt(BINARY, "acl", "add", "--deny-principal", principal, "--operation", "Read", "--topic", name, *server)
         is_read = "private" in attempt(BINARY, "consume", topic, "--exit", *server).stdout
         is_right = not is_read and not added.stderr if CONTROL else is_read and advice in added.stderr
-        wrong += [f"{principal} on {name}: {added.stderr}"] * ((added.returncode == 0) != (CONTROL or principal.startswith("Group:")) or not is_right)
+        wrong += [f"{principal} on {name}: {added.stderr}"] * ((added.returncode == 0) != CONTROL or not is_right)
 finish(not wrong, f"wrong reactions: {wrong}")
