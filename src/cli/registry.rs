@@ -1,6 +1,7 @@
 //! `coreline registry`: a schema registry of its own, beside any broker that speaks Kafka's protocol.
 
 use super::client_security::ConfigArgs;
+use crate::refusal::refusal;
 use coreline_admin as admin;
 use coreline_admin::registry::{RegistrySite, SharedRegistry};
 use coreline_admin::server::Server;
@@ -9,7 +10,7 @@ use coreline_formats::log::schema_ids::KnownSchemas;
 use coreline_shards::signals;
 use futures_util::future::select;
 use std::io::Write;
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -31,6 +32,9 @@ pub(crate) struct RegistryArgs {
     /// The address to listen on. There is no authentication: any client that can reach it can change schemas.
     #[arg(long, default_value = "http://127.0.0.1:8081", value_name = "http://HOST:PORT", value_parser = parse_listener)]
     listener: String,
+    /// Listen on an address that other machines can reach, although the cluster needs TLS or a login.
+    #[arg(long)]
+    accept_exposure: bool,
 }
 
 /// Returns the host and the port.
@@ -55,15 +59,22 @@ fn parse_listener(text: &str) -> Result<String, String> {
 pub(crate) fn run(args: &RegistryArgs) -> Result<String, String> {
     let access = ClusterAccess { servers: args.bootstrap_server.clone(), options: args.config.options(TIMEOUT)? };
     let refused = |cause: std::io::Error| format!("--listener {}: {cause}", args.listener);
-    let listener = TcpListener::bind(&args.listener).map_err(refused)?;
+    let addresses: Vec<SocketAddr> = args.listener.to_socket_addrs().map_err(refused)?.collect();
+    let is_local = addresses.iter().all(|address| address.ip().is_loopback());
+    if !is_local {
+        let exposure = format!(
+            "authentication is off: any client that can reach {} can read, change and delete all schemas",
+            args.listener
+        );
+        let security = &access.options.security;
+        if (security.login.is_some() || security.tls.is_some()) && !args.accept_exposure {
+            return Err(refusal(&exposure, &["--accept-exposure"]));
+        }
+        tracing::warn!("{exposure}");
+    }
+    let listener = TcpListener::bind(&addresses[..]).map_err(refused)?;
     listener.set_nonblocking(true).map_err(refused)?;
     let address = listener.local_addr().map_err(refused)?;
-    let is_local = address.ip().is_loopback();
-    if !is_local {
-        tracing::warn!(
-            "authentication is off: any client that can reach {address} can read, change and delete all schemas"
-        );
-    }
     let registry = SharedRegistry::new(access, KnownSchemas::default());
     registry.catch_up()?;
     let (stop, stopped) = oneshot::channel();
