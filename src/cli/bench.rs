@@ -3,6 +3,7 @@
 use super::client_security::ConfigArgs;
 use super::dry_run::DryRun;
 use super::{bench_suite, terminal};
+use crate::kafka::client_config::Part;
 use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand};
 use coreline_bench::load::{self, GroupsWorkload, Mode, Workload};
 use coreline_connection::{Client, Security};
@@ -78,7 +79,9 @@ pub(crate) struct Load<W: Args> {
 
 impl<W: Args> Load<W> {
     fn security(&self) -> Result<Security, String> {
-        Ok(self.config.options(TIMEOUT)?.security)
+        let mut config = self.config.read()?;
+        let security = config.connection(TIMEOUT.into())?.security;
+        config.finish(Part::Producer).map(|()| security)
     }
 
     /// Says which topic the load would use.

@@ -1,7 +1,7 @@
 //! How the commands connect to a secure cluster: Kafka's settings `security.protocol`, `ssl.…` and `sasl.…`, the files
 //! that they name, and the login.
 
-use super::kafka::client_config::options_of_file;
+use super::kafka::client_config::{ClientConfig, options_of_file};
 use super::kerberos_environment;
 use coreline_broker::security::own_login::OwnLogin;
 use coreline_client::now_ms;
@@ -32,6 +32,11 @@ impl ConfigArgs {
     /// Returns true if there is a file.
     pub(super) const fn has_file(&self) -> bool {
         self.command_config.is_some()
+    }
+
+    /// Returns the file's settings, for a command that takes more of them than those of connections.
+    pub(super) fn read(&self) -> Result<ClientConfig, String> {
+        ClientConfig::read(self.command_config.as_deref(), &[])
     }
 
     /// Returns the settings of all connections of a command. `timeout` is for the connection and for each response,

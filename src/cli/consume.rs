@@ -3,6 +3,8 @@
 use super::client_security::ConfigArgs;
 use super::json_records::{text_or_hex, write_line};
 use crate::dry_run::has_groups;
+use crate::kafka::client_config::Part;
+use crate::kafka::consumer_config::{isolation_level, offset_reset};
 use crate::record_printer::{Limits, Source, Stop, print_records};
 use crate::terminal::note;
 use clap::ValueEnum;
@@ -18,7 +20,7 @@ use coreline_client::in_words::parse_time;
 use coreline_client::leaders::{Leaders, Topics};
 use coreline_client::offset_reset::{Offsets, committed};
 use coreline_client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader, Start};
-use coreline_connection::OffsetSpec;
+use coreline_connection::{ConnectOptions, OffsetSpec};
 use coreline_formats::log::schema_ids::KnownSchemas;
 use coreline_formats::protocol::share::AcknowledgeType;
 use coreline_registry::wire::{Identifier, header_name, identify, with_prefix};
@@ -65,11 +67,14 @@ pub(crate) struct ConsumeArgs {
     /// level.
     #[arg(long, value_name = "GROUP", conflicts_with_all = ["partition", "group", "isolation_level"])]
     pub share: Option<String>,
+    /// Read without a group, although --command-config has a group.id.
+    #[arg(long, conflicts_with_all = ["group", "share"])]
+    pub no_group: bool,
     /// Where to start: beginning, end, an offset, -N for the last N offsets of each partition, or @TIME, such as
     /// "@2026-01-31 12:00" in UTC, or in milliseconds since the epoch. With --group, this is for partitions without a
-    /// committed offset: beginning, end or @TIME.
-    #[arg(long, short, default_value = "beginning", allow_hyphen_values = true)]
-    pub offset: String,
+    /// committed offset: beginning, end or @TIME. By default as auto.offset.reset in --command-config says, or at the beginning.
+    #[arg(long, short, allow_hyphen_values = true)]
+    pub offset: Option<String>,
     /// Stop after this number of records.
     #[arg(long, short = 'n')]
     pub max_messages: Option<u64>,
@@ -77,9 +82,9 @@ pub(crate) struct ConsumeArgs {
     #[arg(long, short)]
     pub exit: bool,
     /// The isolation level. With read_uncommitted, records of transactions that are not known to be committed are printed too,
-    /// and marked as aborted or undecided.
-    #[arg(long, value_enum, default_value = "read_committed")]
-    pub isolation_level: IsolationLevel,
+    /// and marked as aborted or undecided. By default isolation.level in --command-config, or read_committed.
+    #[arg(long, value_enum)]
+    pub isolation_level: Option<IsolationLevel>,
     /// How to print each record, on a line of its own.
     #[arg(long, value_enum, default_value = "value")]
     pub format: OutputFormat,
@@ -96,6 +101,48 @@ pub(crate) struct ConsumeArgs {
     /// With --group or --share, print the records from the group's offsets on, but do not join it, and commit or accept nothing.
     #[arg(long)]
     pub dry_run: bool,
+}
+
+/// What a flag decides, or else the client settings.
+#[derive(Debug)]
+struct Settings {
+    connection: ConnectOptions,
+    start: Start,
+    isolation_level: IsolationLevel,
+    /// The time between two commits of a group; `None` commits nothing.
+    commit_interval: Option<Duration>,
+}
+
+impl Settings {
+    fn read(args: &ConsumeArgs) -> Result<Self, String> {
+        let mut config = args.config.read()?;
+        let is_decided = args.group.is_some() || args.share.is_some() || args.no_group || !args.partition.is_empty();
+        // Joining it would take records away from the application whose file this may be.
+        if let Some(group) = config.take("group.id").filter(|group| !group.is_empty() && !is_decided) {
+            return Err(format!(
+                "the client settings have group.id={group}: add --group {group} to consume and commit as its member, or \
+                 --no-group"
+            ));
+        }
+        let start = match (&args.offset, config.take("auto.offset.reset")) {
+            (Some(flag), _) => parse_start(flag)?,
+            (None, Some(reset)) => Start::Spec(offset_reset(&reset)?),
+            (None, None) => Start::Spec(OffsetSpec::Earliest),
+        };
+        let (mut level, mut commits) = (None, true);
+        // The settings of a share group decide these, so they are left to be refused.
+        if args.share.is_none() {
+            level = config.take("isolation.level").map(|text| isolation_level(&text)).transpose()?;
+            commits = config.take_bool("enable.auto.commit")?.unwrap_or(true);
+        }
+        // The command reads one topic, which must exist.
+        config.take("allow.auto.create.topics");
+        config.take("exclude.internal.topics");
+        let connection = config.connection(TIMEOUT.into())?;
+        config.finish(Part::Consumer)?;
+        let isolation_level = args.isolation_level.or(level).unwrap_or(IsolationLevel::ReadCommitted);
+        Ok(Self { connection, start, isolation_level, commit_interval: commits.then_some(COMMIT_INTERVAL) })
+    }
 }
 
 /// Decodes keys and values, if the user wants that.
@@ -172,18 +219,17 @@ fn parse_start(text: &str) -> Result<Start, String> {
 /// Returns a message for the user if an argument is invalid, if the topic does not exist, if the broker cannot be
 /// reached or returns an error, or if standard output cannot be written.
 pub(crate) fn run(args: &ConsumeArgs) -> Result<String, String> {
-    let start = parse_start(&args.offset)?;
-    let connection = args.config.options(TIMEOUT)?;
+    let Settings { connection, start, isolation_level, commit_interval } = Settings::read(args)?;
     let access = ClusterAccess { servers: args.bootstrap_server.clone(), options: connection.clone() };
     let mut decoder = Decoder::open(args, access.clone())?;
     let mut leaders = Leaders::connect(&args.bootstrap_server, &connection)?;
     let topics = Topics::Named(vec![args.topic.clone()]);
     let partitions = leaders.partitions(&topics)?;
     let partitions = chosen(args, partitions)?;
-    let stops_at_open = args.exit && args.isolation_level == IsolationLevel::ReadCommitted && args.share.is_none();
+    let stops_at_open = args.exit && isolation_level == IsolationLevel::ReadCommitted && args.share.is_none();
     let read = partitions.clone();
     let options = ReadOptions {
-        isolation_level: args.isolation_level,
+        isolation_level,
         // An offset that the user names must exist. Otherwise, reading goes on with the oldest record that is left.
         reset: if matches!(start, Start::Offset(_)) { None } else { Some(OffsetSpec::Earliest) },
         partition_bytes: PARTITION_BYTES,
@@ -192,7 +238,8 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<String, String> {
         Some(group) => {
             let Start::Spec(otherwise) = start else {
                 let flag = if args.share.is_some() { "--share" } else { "--group" };
-                return Err(format!("--offset {}: with {flag}, expected beginning, end or @TIME", args.offset));
+                let offset = args.offset.as_deref().unwrap_or_default();
+                return Err(format!("--offset {offset}: with {flag}, expected beginning, end or @TIME"));
             };
             let mut groups = Groups::connect(&args.bootstrap_server, connection)?;
             let source = if args.dry_run {
@@ -206,7 +253,7 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<String, String> {
             } else {
                 let (member, reader) =
                     (GroupMember::new(groups, group, SESSION_TIMEOUT_MS), Reader::new(leaders, options).with_marks());
-                let options = GroupOptions { otherwise, commit_interval: Some(COMMIT_INTERVAL) };
+                let options = GroupOptions { otherwise, commit_interval };
                 Source::Group(Box::new(GroupReader::new(member, reader, topics, options)))
             };
             (source, Stop::on_signals_and_closed_output()?)

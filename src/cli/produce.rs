@@ -3,8 +3,9 @@
 use super::CommonArgs;
 use super::dry_run::check_writable;
 use super::json_records::parse_line;
+use super::kafka::client_config::Part;
 use super::kafka::configs::cleanup_policy;
-use super::kafka::console_producer::acks;
+use super::kafka::console_producer::{acks, codec};
 use super::line_sender::{LINE_BYTES_MAX, Parsed, send_lines, split_once};
 use super::text_input::{Lines, LoneCr};
 use bytes::Bytes;
@@ -13,7 +14,7 @@ use coreline_client::in_words::{counted, not_hosted};
 use coreline_client::now_ms;
 use coreline_client::record_sender::{BUFFER_BYTES, SendOptions, Sender};
 use coreline_config::utf8_or_latin1;
-use coreline_connection::{Compression, NewRecord};
+use coreline_connection::{Client, Compression, NewRecord};
 use coreline_formats::protocol::topic_name;
 use serde_json::json;
 use std::time::Duration;
@@ -86,12 +87,12 @@ pub(crate) struct ProduceArgs {
     /// How to read each line.
     #[arg(long, value_enum, default_value = "text")]
     pub format: InputFormat,
-    /// How to compress batches.
-    #[arg(long, short = 'z', value_enum, default_value = "none")]
-    pub compression: Codec,
-    /// Acknowledgements to wait for.
-    #[arg(long, default_value = "all", value_parser = ["0", "1", "all", "-1"], allow_hyphen_values = true)]
-    pub acks: String,
+    /// How to compress batches. By default as compression.type in --command-config says, or not at all.
+    #[arg(long, short = 'z', value_enum)]
+    pub compression: Option<Codec>,
+    /// Acknowledgements to wait for. By default those of acks in --command-config, or all.
+    #[arg(long, value_parser = ["0", "1", "all", "-1"], allow_hyphen_values = true)]
+    pub acks: Option<String>,
     /// How long to retry while the broker does not respond, in seconds.
     #[arg(long, default_value_t = 120, value_name = "SECONDS")]
     pub timeout: u64,
@@ -110,10 +111,11 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<String, String> {
     if args.key_separator.as_deref() == Some("") {
         return Err("--key-separator: expected at least one character".to_owned());
     }
+    let options = options(args)?;
     if args.dry_run {
-        return preview(args);
+        return preview(args, Client::connect(&args.common.bootstrap_server, options.connection)?);
     }
-    let mut sender = Sender::open(&args.common.bootstrap_server, options(args)?)?;
+    let mut sender = Sender::open(&args.common.bootstrap_server, options)?;
     let parse = |_, line: &[u8]| {
         let parsed = parse(args, line)?;
         Ok(parsed.map(|(partition, mut record)| {
@@ -131,8 +133,8 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<String, String> {
 }
 
 /// Checks each line of the input, and counts the records.
-fn preview(args: &ProduceArgs) -> Result<String, String> {
-    let (topic, mut client) = (&args.topic, args.common.connect(TIMEOUT)?);
+fn preview(args: &ProduceArgs, mut client: Client) -> Result<String, String> {
+    let topic = &args.topic;
     let partitions = client.metadata(None)?.topics.get(topic).map(|found| found.leaders.len());
     topic_name::check(topic).map_err(|why| format!("{topic}: {why}"))?;
     // A producer needs no permission to read the settings.
@@ -162,21 +164,29 @@ fn preview(args: &ProduceArgs) -> Result<String, String> {
     Ok(format!("would send {} to {topic}{missing}\n", counted(records, "record")))
 }
 
+/// A flag takes precedence over the client settings, and those over the flag's default.
 fn options(args: &ProduceArgs) -> Result<SendOptions, String> {
-    Ok(SendOptions {
+    let mut config = args.common.config.read()?;
+    let (of_acks, of_codec) = (config.take("acks"), config.take("compression.type"));
+    let acks = acks(args.acks.as_deref().or(of_acks.as_deref()).unwrap_or("all"))?;
+    let options = SendOptions {
         topic: args.topic.clone(),
         partition: args.partition,
-        compression: args.compression.into(),
-        acks: acks(&args.acks)?,
-        is_idempotent: true,
+        compression: match args.compression {
+            Some(flag) => flag.into(),
+            None => codec(of_codec.as_deref().unwrap_or("none"))?,
+        },
+        acks,
+        is_idempotent: config.take_idempotence(acks)?.unwrap_or(true),
         batch_bytes: BATCH_BYTES,
         buffer_bytes: BUFFER_BYTES,
         retries: RETRIES,
         retry_backoff: RETRY_BACKOFF,
         delivery_timeout: Duration::from_secs(args.timeout),
         skip_refused: false,
-        connection: args.common.options(TIMEOUT)?,
-    })
+        connection: config.connection(TIMEOUT.into())?,
+    };
+    config.finish(Part::Producer).map(|()| options)
 }
 
 fn header(text: &str) -> Result<(String, Option<Bytes>), String> {
@@ -226,6 +236,23 @@ mod tests {
         assert_eq!(value("-k :", b":"), Some(Some(Bytes::new())));
         assert_eq!(value("--format json", b" \t"), None);
         assert!(parsed("-k :", b"no key").expect_err("no separator").contains("\":\""));
+    }
+
+    #[test]
+    fn client_settings_are_honoured_or_refused() {
+        let with = |settings: &str, flags: &[&str]| {
+            let file = tempfile::NamedTempFile::new().expect("a file");
+            std::fs::write(file.path(), settings).expect("written");
+            let words =
+                [&["produce", "t", "--command-config", file.path().to_str().expect("text")][..], flags].concat();
+            options(&Command::try_parse_from(words).expect("valid").args).map(|found| (found.acks, found.compression))
+        };
+        assert_eq!(with("group.id=g", &[]), Ok((-1, Compression::None)));
+        assert_eq!(with("acks=1\ncompression.codec=lz4", &[]), Ok((1, Compression::Lz4)));
+        assert_eq!(with("acks=1\ncompression.type=lz4", &["--acks", "0", "-z", "gzip"]), Ok((0, Compression::Gzip)));
+        for refused in ["transactional.id=pay", "partitioner.ignore.keys=true", "enable.idempotence=true"] {
+            assert!(with(refused, &["--acks", "1"]).is_err_and(|why| why.starts_with(refused)), "{refused}");
+        }
     }
 
     #[test]

@@ -1,12 +1,15 @@
 //! Settings of Kafka's clients, as its tools take them from property files and flags.
 //!
-//! A tool uses the settings that mean something here, and names the others in a warning. It refuses those of TLS and
-//! SASL if nothing says whether to use them: ignoring them would send unprotected what the user wants to protect.
+//! A tool uses the settings that mean something here, refuses others that would change its result, and names the rest in a
+//! warning. It refuses those of TLS and SASL if nothing says whether to use them: ignoring them would send
+//! unprotected what the user wants to protect.
 
 mod default_servers;
 mod librdkafka;
+mod results;
 
 pub(crate) use default_servers::with_servers_of_file;
+pub(crate) use results::Part;
 
 use crate::client_security::read_security;
 use crate::config::load::ThisProcess;
@@ -97,7 +100,7 @@ pub(super) fn connect_options(command_config: Option<&Path>) -> Result<ConnectOp
 pub(crate) fn options_of_file(file: Option<&Path>, otherwise: ConnectOptions) -> Result<ConnectOptions, String> {
     let mut config = ClientConfig::read(file, &[])?;
     let options = config.connection(otherwise)?;
-    config.warn_of_rest();
+    config.finish(Part::Admin)?;
     Ok(options)
 }
 
@@ -105,14 +108,15 @@ pub(crate) fn options_of_file(file: Option<&Path>, otherwise: ConnectOptions) ->
 pub(crate) fn security_of_file(file: Option<&Path>) -> Result<BTreeMap<String, String>, String> {
     let mut config = ClientConfig::read(file, &[])?;
     check_protocol(&config.0)?;
+    config.refuse_rest(Part::Admin)?;
     let security = config.0.extract_if(.., |key, _| key == "security.protocol" || is_of_security(key)).collect();
-    config.warn_of_rest();
+    config.finish(Part::Admin)?;
     Ok(security)
 }
 
 /// The settings that no part of a tool has taken yet. Some are passwords.
 #[derive(Default)]
-pub(super) struct ClientConfig(BTreeMap<String, String>);
+pub(crate) struct ClientConfig(BTreeMap<String, String>);
 
 impl fmt::Debug for ClientConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -123,7 +127,7 @@ impl fmt::Debug for ClientConfig {
 impl ClientConfig {
     /// Reads a properties file and `key=value` flags, which take precedence over the file. As in Kafka's clients, blanks
     /// around a value do not count, and passwords may be variables such as `${file:/run/secrets/kafka:password}`.
-    pub(super) fn read(file: Option<&Path>, flags: &[String]) -> Result<Self, String> {
+    pub(crate) fn read(file: Option<&Path>, flags: &[String]) -> Result<Self, String> {
         let mut settings = file.map(read_properties).transpose()?.unwrap_or_default();
         for flag in flags {
             settings.extend(split_flag(flag)?);
@@ -137,12 +141,12 @@ impl ClientConfig {
     }
 
     /// Returns a setting, and leaves it for others.
-    pub(super) fn get(&self, key: &str) -> Option<&str> {
+    pub(crate) fn get(&self, key: &str) -> Option<&str> {
         self.0.get(key).map(String::as_str)
     }
 
     /// Takes a setting.
-    pub(super) fn take(&mut self, key: &str) -> Option<String> {
+    pub(crate) fn take(&mut self, key: &str) -> Option<String> {
         self.0.remove(key)
     }
 
@@ -157,7 +161,7 @@ impl ClientConfig {
     }
 
     /// Takes a setting that is `true` or `false`.
-    pub(super) fn take_bool(&mut self, key: &str) -> Result<Option<bool>, String> {
+    pub(crate) fn take_bool(&mut self, key: &str) -> Result<Option<bool>, String> {
         let parse = |text: String| match text.trim().to_lowercase().as_str() {
             "true" => Ok(true),
             "false" => Ok(false),
@@ -167,7 +171,7 @@ impl ClientConfig {
     }
 
     /// Takes the settings of connections. `otherwise` has the values of those that are missing.
-    pub(super) fn connection(&mut self, otherwise: ConnectOptions) -> Result<ConnectOptions, String> {
+    pub(crate) fn connection(&mut self, otherwise: ConnectOptions) -> Result<ConnectOptions, String> {
         let (api, request) = (self.take_number("default.api.timeout.ms")?, self.take_number("request.timeout.ms")?);
         let connect = self.take_number("socket.connection.setup.timeout.ms")?;
         // A timeout of 0 would wait for ever.
@@ -198,14 +202,36 @@ impl ClientConfig {
         self.0.retain(|key, _| !is_of_security(key));
     }
 
-    /// Names the settings that nothing has taken, like Kafka's clients.
-    pub(super) fn warn_of_rest(mut self) {
+    /// Takes `enable.idempotence` of a producer that waits for these acknowledgements.
+    pub(crate) fn take_idempotence(&mut self, acks: i16) -> Result<Option<bool>, String> {
+        match self.take_bool("enable.idempotence")? {
+            Some(true) if acks != -1 => {
+                Err(format!("enable.idempotence=true needs acks=all, got acks={acks}: change one of them"))
+            }
+            found => Ok(found),
+        }
+    }
+
+    /// Refuses the settings that nothing has taken, if they would change the result of a command. Drops those that it meets.
+    fn refuse_rest(&mut self, part: Part) -> Result<(), String> {
+        for (key, value) in std::mem::take(&mut self.0) {
+            if !results::is_met(part, &key, &value)? {
+                self.0.insert(key, value);
+            }
+        }
+        Ok(())
+    }
+
+    /// Does that, and names the other settings that nothing has taken, like Kafka's clients.
+    pub(crate) fn finish(mut self, part: Part) -> Result<(), String> {
+        self.refuse_rest(part)?;
         // The flag --bootstrap-server takes precedence, as in Kafka.
         self.0.remove("bootstrap.servers");
         if !self.0.is_empty() {
             let keys: Vec<String> = self.0.into_keys().collect();
             tracing::warn!("These configurations '[{}]' were supplied but are not used yet.", keys.join(", "));
         }
+        Ok(())
     }
 }
 

@@ -3,7 +3,7 @@
 use super::ToolResult;
 use super::client_config::ClientConfig;
 use super::console_output::{Output, named_group};
-use super::consumer_config::{ConsumerConfig, topics};
+use super::consumer_config::ConsumerConfig;
 use crate::record_printer::Source;
 use clap::Parser;
 use coreline_client::Trouble;
@@ -114,7 +114,7 @@ fn start(args: &Args, otherwise: OffsetSpec) -> Result<Start, String> {
 
 fn join(args: &Args, config: &ConsumerConfig, group: &str) -> Result<Source, String> {
     let mut leaders = Leaders::connect(&args.bootstrap_server, &config.connection)?;
-    let topics = topics(&mut leaders, args.topic.as_deref(), args.include.as_deref())?;
+    let topics = config.topics(&mut leaders, args.topic.as_deref(), args.include.as_deref())?;
     config.join(&args.bootstrap_server, leaders, topics, group).map(|reader| Source::Group(Box::new(reader)))
 }
 
@@ -130,7 +130,7 @@ fn read_partitions(args: &Args, config: &ConsumerConfig, start: Start) -> Result
         reader.assign(vec![(topic.clone(), partition)], start);
         return Ok(Source::Partitions(Box::new(reader)));
     }
-    let topics = topics(&mut leaders, args.topic.as_deref(), args.include.as_deref())?;
+    let topics = config.topics(&mut leaders, args.topic.as_deref(), args.include.as_deref())?;
     let partitions = match leaders.partitions(&topics) {
         Err(Trouble::Passing(why)) => {
             tracing::warn!("{why}; waiting for the topic");

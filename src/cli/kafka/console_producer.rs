@@ -1,6 +1,6 @@
 //! `kafka-console-producer`: sends lines of standard input to a topic.
 
-use super::client_config::{ClientConfig, read_settings};
+use super::client_config::{ClientConfig, Part, read_settings};
 use super::{TIMEOUT, ToolResult};
 use crate::line_sender::{send_lines, split_once};
 use crate::produce::Codec;
@@ -141,7 +141,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
 }
 
 /// Returns the codec with this name in Kafka's settings.
-pub(super) fn codec(name: &str) -> Result<Compression, String> {
+pub(crate) fn codec(name: &str) -> Result<Compression, String> {
     let unknown = |_| format!("Unknown compression name: {name}; expected one of: none, gzip, snappy, lz4, zstd");
     Codec::from_str(name, false).map(Compression::from).map_err(unknown)
 }
@@ -180,7 +180,7 @@ fn options(args: &Args) -> Result<(SendOptions, Duration), String> {
         compression: codec,
         acks,
         // As in Kafka's producer, which needs retries to be idempotent.
-        is_idempotent: config.take_bool("enable.idempotence")?.unwrap_or(retries > 0),
+        is_idempotent: config.take_idempotence(acks)?.unwrap_or(retries > 0),
         batch_bytes: args.batch_size.or(batch).unwrap_or(BATCH_BYTES),
         buffer_bytes: args.max_memory_bytes.or(buffer).unwrap_or(BUFFER_BYTES),
         retries,
@@ -189,7 +189,7 @@ fn options(args: &Args) -> Result<(SendOptions, Duration), String> {
         skip_refused: true,
         connection,
     };
-    config.warn_of_rest();
+    config.finish(Part::Producer)?;
     let linger = Duration::from_millis(args.timeout.or(linger).unwrap_or(LINGER_MS));
     Ok((options, if args.sync { Duration::ZERO } else { linger }))
 }

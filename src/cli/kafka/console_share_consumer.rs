@@ -1,6 +1,6 @@
 //! `kafka-console-share-consumer`: prints the records of a topic as a member of a share group.
 
-use super::client_config::ClientConfig;
+use super::client_config::{ClientConfig, Part};
 use super::console_output::{Output, named_group};
 use super::{TIMEOUT, ToolResult};
 use crate::record_printer::Source;
@@ -56,7 +56,8 @@ pub(super) fn run(args: &Args) -> ToolResult {
     let mut config = ClientConfig::read(file, properties)?;
     config.take("group.id");
     let options = config.connection(ConnectOptions { client_id: NAME.to_owned(), ..TIMEOUT.into() })?;
-    config.warn_of_rest();
+    let creates_topic = config.take_bool("allow.auto.create.topics")?.unwrap_or(true);
+    config.finish(Part::Consumer)?;
     let kind = match (args.reject, args.release) {
         (true, _) => AcknowledgeType::Reject,
         (_, true) => AcknowledgeType::Release,
@@ -65,7 +66,9 @@ pub(super) fn run(args: &Args) -> ToolResult {
     let invalid = Rc::new(RefCell::new(BTreeSet::new()));
     let open = || {
         let mut leaders = Leaders::connect(&args.bootstrap_server, &options)?;
-        leaders.create_if_missing(&args.topic)?;
+        if creates_topic {
+            leaders.create_if_missing(&args.topic)?;
+        }
         let groups = Groups::connect(&args.bootstrap_server, options)?;
         let reader = ShareReader::joining(groups, leaders, (group.as_deref().unwrap_or(NAME), &args.topic));
         let invalid = Rc::clone(&invalid);

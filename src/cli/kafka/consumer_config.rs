@@ -2,7 +2,7 @@
 //! Kafka's consumer, and the topics that their flags name.
 
 use super::TIMEOUT;
-use super::client_config::ClientConfig;
+use super::client_config::{ClientConfig, Part};
 use super::consumer_groups::reset::parse_duration;
 use clap::ValueEnum;
 use coreline_client::group_member::{GroupMember, RESPONSE_TIMEOUT};
@@ -25,6 +25,7 @@ pub(super) struct ConsumerConfig {
     session_timeout_ms: i32,
     /// The time between two commits; `None` commits nothing.
     commit_interval: Option<Duration>,
+    creates_topic: bool,
 }
 
 impl ConsumerConfig {
@@ -48,8 +49,9 @@ impl ConsumerConfig {
             partition_bytes: config.take_number("max.partition.fetch.bytes")?.unwrap_or(PARTITION_BYTES),
             session_timeout_ms: config.take_number("session.timeout.ms")?.unwrap_or(SESSION_TIMEOUT_MS),
             commit_interval: commits.then_some(interval),
+            creates_topic: config.take_bool("allow.auto.create.topics")?.unwrap_or(true),
         };
-        config.warn_of_rest();
+        config.finish(Part::Consumer)?;
         Ok(found)
     }
 
@@ -73,26 +75,35 @@ impl ConsumerConfig {
         let options = GroupOptions { otherwise: self.otherwise, commit_interval: self.commit_interval };
         Ok(GroupReader::new(member, Reader::new(leaders, self.read_options()), topics, options))
     }
+
+    /// Returns the topic of the flag `--topic`, or else those that match the regular expression of `--include`. The broker
+    /// creates a missing topic if `auto.create.topics.enable` is set.
+    pub(super) fn topics(
+        &self,
+        leaders: &mut Leaders,
+        topic: Option<&str>,
+        include: Option<&str>,
+    ) -> Result<Topics, String> {
+        let Some(topic) = topic else { return Topics::matching(include.unwrap_or_default()) };
+        if self.creates_topic {
+            leaders.create_if_missing(topic)?;
+        }
+        Ok(Topics::Named(vec![topic.to_owned()]))
+    }
 }
 
-/// Returns the topic of the flag `--topic`, or else those that match the regular expression of `--include`. The broker
-/// creates a missing topic if `auto.create.topics.enable` is set.
-pub(super) fn topics(leaders: &mut Leaders, topic: Option<&str>, include: Option<&str>) -> Result<Topics, String> {
-    let Some(topic) = topic else { return Topics::matching(include.unwrap_or_default()) };
-    leaders.create_if_missing(topic)?;
-    Ok(Topics::Named(vec![topic.to_owned()]))
-}
-
-fn isolation_level(text: &str) -> Result<IsolationLevel, String> {
+/// Reads a value of `isolation.level`.
+pub(crate) fn isolation_level(text: &str) -> Result<IsolationLevel, String> {
     let expected = "expected read_committed or read_uncommitted";
     IsolationLevel::from_str(text.trim(), true)
         .map_err(|_| format!("Invalid value {text} for configuration isolation.level: {expected}"))
 }
 
-fn offset_reset(text: &str) -> Result<OffsetSpec, String> {
+/// Reads a value of `auto.offset.reset`, as Java or librdkafka spell it.
+pub(crate) fn offset_reset(text: &str) -> Result<OffsetSpec, String> {
     match text.trim().split_once(':').unwrap_or((text.trim(), "")) {
-        ("earliest", "") => Ok(OffsetSpec::Earliest),
-        ("latest", "") => Ok(OffsetSpec::Latest),
+        ("earliest" | "smallest" | "beginning", "") => Ok(OffsetSpec::Earliest),
+        ("latest" | "largest" | "end", "") => Ok(OffsetSpec::Latest),
         ("by_duration", duration) => {
             let ago = parse_duration(duration).map_err(|e| format!("auto.offset.reset: {e}"))?;
             Ok(OffsetSpec::At((now_ms() - ago).max(0)))
@@ -133,9 +144,13 @@ mod tests {
 
     #[test]
     fn errors_name_the_property() {
-        for wrong in
-            ["auto.offset.reset=none", "isolation.level=some", "session.timeout.ms=soon", "enable.auto.commit=1"]
-        {
+        for wrong in [
+            "auto.offset.reset=none",
+            "isolation.level=some",
+            "session.timeout.ms=soon",
+            "enable.auto.commit=1",
+            "interceptor.classes=a.B",
+        ] {
             let key = wrong.split('=').next().expect("a key");
             assert!(config(wrong).expect_err("wrong").contains(key), "{wrong}");
         }

@@ -1,7 +1,7 @@
 //! `kafka-consumer-perf-test`: reads records as a member of a group, and prints the throughput.
 
 use super::client_config::ClientConfig;
-use super::consumer_config::{ConsumerConfig, topics};
+use super::consumer_config::ConsumerConfig;
 use super::date_format::DateFormat;
 use super::{ToolResult, print};
 use clap::{ArgGroup, Parser};
@@ -170,12 +170,18 @@ pub(super) fn run(args: &Args) -> ToolResult {
 /// Returns a member of the group that has not joined yet.
 fn join(args: &Args) -> Result<GroupReader, String> {
     let config = ClientConfig::read(args.command_config.as_deref(), &args.command_property)?;
-    let otherwise = if args.from_latest { OffsetSpec::Latest } else { OffsetSpec::Earliest };
-    let mut config = ConsumerConfig::new(config, "perf-consumer-client", otherwise)?;
-    // In Kafka's tool, the flags take precedence even if they are not given.
-    (config.otherwise, config.partition_bytes) = (otherwise, args.fetch_size);
+    // The tool would commit for that group, which may be that of an application.
+    if let Some(group) = config.get("group.id").filter(|_| args.group.is_none()) {
+        return Err(format!("the client settings have group.id={group}: name the group of this test with --group"));
+    }
+    let mut config = ConsumerConfig::new(config, "perf-consumer-client", OffsetSpec::Earliest)?;
+    if args.from_latest {
+        config.otherwise = OffsetSpec::Latest;
+    }
+    // In Kafka's tool, this flag takes precedence even if it is not given.
+    config.partition_bytes = args.fetch_size;
     let mut leaders = Leaders::connect(&args.bootstrap_server, &config.connection)?;
-    let topics = topics(&mut leaders, args.topic.as_deref(), args.include.as_deref())?;
+    let topics = config.topics(&mut leaders, args.topic.as_deref(), args.include.as_deref())?;
     let group = args.group.clone().unwrap_or_else(|| format!("perf-consumer-{}", now_ms() % 100_000));
     config.join(&args.bootstrap_server, leaders, topics, &group)
 }

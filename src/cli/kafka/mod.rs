@@ -16,7 +16,7 @@ mod console_consumer;
 mod console_output;
 pub(super) mod console_producer;
 mod console_share_consumer;
-mod consumer_config;
+pub(super) mod consumer_config;
 pub(super) mod consumer_groups;
 mod consumer_perf_test;
 mod date_format;

@@ -1,6 +1,6 @@
 //! `kafka-producer-perf-test`: sends records, and prints throughput and latency. The load comes from `coreline_bench`.
 
-use super::client_config::ClientConfig;
+use super::client_config::{ClientConfig, Part};
 use super::console_producer::{acks, codec};
 use super::{TIMEOUT, ToolResult, print};
 use crate::text_input::{read_file, with_line_feeds};
@@ -133,13 +133,11 @@ fn check(args: &Args) -> ToolResult {
 /// Returns what to send, and how. `usual` are the brokers of the environment.
 fn load(args: &Args, usual: Option<String>) -> Result<RecordLoad, String> {
     let mut config = ClientConfig::read(args.command_config.as_deref(), &args.command_property)?;
-    if config.take("transactional.id").is_some() {
-        return Err("transactional.id is not supported: this tool sends records without transactions".to_owned());
-    }
     let client_id = "perf-producer-client".to_owned();
     let connection = config.connection(ConnectOptions { client_id, ..TIMEOUT.into() })?;
     let servers = config.take("bootstrap.servers");
     let missing = "expected --bootstrap-server, or the property bootstrap.servers";
+    let acks = acks(config.take("acks").as_deref().unwrap_or("all"))?;
     let found = RecordLoad {
         servers: args.bootstrap_server.clone().or(servers).or(usual).ok_or(missing)?,
         connection,
@@ -147,13 +145,13 @@ fn load(args: &Args, usual: Option<String>) -> Result<RecordLoad, String> {
         records: args.num_records.unsigned_abs(),
         rate: (args.throughput > 0.0).then_some(args.throughput),
         compression: codec(config.take("compression.type").as_deref().unwrap_or("none"))?,
-        acks: acks(config.take("acks").as_deref().unwrap_or("all"))?,
-        is_idempotent: config.take_bool("enable.idempotence")?.unwrap_or(true),
+        acks,
+        is_idempotent: config.take_idempotence(acks)?.unwrap_or(true),
         batch_bytes: config.take_number("batch.size")?.unwrap_or(BATCH_BYTES),
         linger: Duration::from_millis(config.take_number("linger.ms")?.unwrap_or(LINGER_MS)),
         in_flight: config.take_number("max.in.flight.requests.per.connection")?.unwrap_or(IN_FLIGHT).max(1),
     };
-    config.warn_of_rest();
+    config.finish(Part::Producer)?;
     Ok(found)
 }
 

@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 /// The names that differ in nothing else.
-const SYNONYMS: [(&str, &str); 4] = [
+const SYNONYMS: [(&str, &str); 6] = [
+    ("request.required.acks", "acks"),
+    ("compression.codec", "compression.type"),
     ("metadata.broker.list", "bootstrap.servers"),
     ("sasl.mechanisms", "sasl.mechanism"),
     ("sasl.oauthbearer.client.id", "sasl.oauthbearer.client.credentials.client.id"),
