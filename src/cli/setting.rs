@@ -11,7 +11,7 @@ use crate::refusal::refusal;
 use crate::secret_text::SecretText;
 use coreline_client::each_node::{NodeClient, brokers};
 use coreline_client::in_words::not_found;
-use coreline_client::settings::change_settings;
+use coreline_client::settings::{change_settings, show_in_effect};
 use coreline_client::{ClusterAccess, error_reason};
 use coreline_config::retention::{Changes, decides};
 use coreline_config::{Source, Unused, topic_key, unused_settings};
@@ -187,7 +187,7 @@ fn list(nodes: &mut [NodeClient], keys: &[String], all: bool, as_json: bool) -> 
     let (mut objects, mut rows, mut problems) = (Vec::new(), Vec::new(), Vec::new());
     for node in &mut *nodes {
         let (id, name) = (node.id, node.id.to_string());
-        let found = match node.client().and_then(|client| settings(client, Kind::Broker, &name)) {
+        let mut found = match node.client().and_then(|client| settings(client, Kind::Broker, &name)) {
             Ok(found) => found,
             Err(why) => {
                 problems.push(format!("broker {id}: {why}"));
@@ -197,9 +197,10 @@ fn list(nodes: &mut [NodeClient], keys: &[String], all: bool, as_json: bool) -> 
         if let Some(key) = keys.iter().find(|key| found.iter().all(|known| known.name.as_str() != *key)) {
             return Err(not_found("setting", key));
         }
-        for one in found {
-            let is_changed =
-                [name.as_str(), ""].iter().any(|name| is_set_on_entity(Kind::Broker, name, one.config_source));
+        let is_stored = |source| [name.as_str(), ""].iter().any(|name| is_set_on_entity(Kind::Broker, name, source));
+        let changed: Vec<bool> = found.iter().map(|one| is_stored(one.config_source)).collect();
+        show_in_effect(&mut found);
+        for (one, is_changed) in found.into_iter().zip(changed) {
             if all || keys.iter().any(|key| key == one.name.as_str()) || keys.is_empty() && is_changed {
                 let source = SOURCES.iter().find(|(source, _)| source.wire() == one.config_source);
                 let (key, value, source) =

@@ -2,10 +2,9 @@
 
 use super::BrokerConfig;
 use super::all_broker_keys::BROKER_KEYS;
-use super::describe::DynamicValues;
+use super::describe::Source;
 use super::key_definition::Kind;
-use super::topic::sources;
-use super::topic_keys::TOPIC_KEYS;
+use super::topic::in_effect;
 use super::unknown_key_checks::key_of_one;
 use super::unsupported_kafka_keys::is_secret;
 use super::value::HIDDEN;
@@ -57,8 +56,11 @@ pub fn explain(config: &BrokerConfig, settings: &[Setting]) -> Vec<Explained> {
     let without_effect =
         |key: &str| config.unused.iter().find(|unused| unused.key == key).map(|unused| unused.why.clone());
     let obeyed = BROKER_KEYS.iter().map(|d| {
-        let (value, origin) = match (config.explicit(d.name), last.get(d.name)) {
-            (Some(value), Some(setting)) => (Some(value.to_owned()), setting.origin),
+        let other_unit =
+            in_effect(d.name, |source, name| config.explicit(name).filter(|_| source == Source::StaticBroker));
+        let (value, origin) = match (other_unit, config.explicit(d.name), last.get(d.name)) {
+            (Some(other), ..) => (Some(other.value), Origin::Synonym(other.key)),
+            (None, Some(value), Some(setting)) => (Some(value.to_owned()), setting.origin),
             _ => match by_synonym(config, d.name) {
                 Some((synonym, value)) => (Some(value), Origin::Synonym(synonym)),
                 None => (d.default.map(str::to_owned), Origin::Default),
@@ -94,16 +96,8 @@ fn by_synonym(config: &BrokerConfig, key: &str) -> Option<(&'static str, String)
             // A controller alone has no listener for other brokers.
             config.listeners.get(config.registered_listener.0).map(|listener| ("listeners", listener.name.clone()))
         }
-        _ => by_other_unit(config, key),
+        _ => None,
     }
-}
-
-/// Returns the value of a key such as `log.retention.ms` from `log.retention.minutes` or `log.retention.hours`.
-fn by_other_unit(config: &BrokerConfig, key: &str) -> Option<(&'static str, String)> {
-    let topic = TOPIC_KEYS.iter().find(|t| t.synonyms.len() > 1 && t.synonyms[0].0 == key)?;
-    let set = sources(topic, config, DynamicValues::default(), &BTreeMap::new()).into_iter().next();
-    let default = || Some((topic.synonyms.last()?.0, topic.key.default?.to_owned()));
-    set.map(|(_, synonym, _, value)| (synonym, value)).or_else(default)
 }
 
 #[cfg(test)]

@@ -93,7 +93,7 @@ pub use reload::Reloaded;
 pub use replication_throttles::{ReplicationRates, ThrottledReplicas, resolve_replication_rates};
 pub use shell_syntax_mistakes::Mistyped;
 pub use text_encoding::utf8_or_latin1;
-pub use topic::{resolve_topic, validate_effective, validate_topic};
+pub use topic::{InEffect, in_effect, resolve_topic, validate_effective, validate_topic};
 pub use topic_keys::TOPIC_KEYS;
 pub use unknown_key_checks::{Unused, is_password, is_value_used, unused_settings};
 pub use value::{ConfigError, Value, parse_value};

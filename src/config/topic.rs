@@ -80,19 +80,55 @@ pub(super) fn sources(
     if let Some(text) = own.get(definition.key.name) {
         found.push((Source::Topic, definition.key.name, text.clone(), text.clone()));
     }
-    for (source, values) in [(Source::DynamicBroker, dynamic.broker), (Source::DynamicDefaultBroker, dynamic.default)] {
+    let find = |source: Source, name: &str| match source {
+        Source::DynamicBroker => dynamic.broker?.get(name).map(String::as_str),
+        Source::DynamicDefaultBroker => dynamic.default?.get(name).map(String::as_str),
+        _ => broker.explicit(name),
+    };
+    found.extend(of_broker(definition, find));
+    found
+}
+
+/// Returns the part of [`sources`] that a broker gives. `find` returns the text of a broker's key at a source.
+fn of_broker<'a>(
+    definition: &TopicDefinition,
+    find: impl Fn(Source, &str) -> Option<&'a str>,
+) -> Vec<(Source, &'static str, String, String)> {
+    let mut found = Vec::new();
+    for source in [Source::DynamicBroker, Source::DynamicDefaultBroker, Source::StaticBroker] {
         for (name, factor) in definition.synonyms {
-            if let Some(text) = values.and_then(|v| v.get(*name)) {
-                found.push((source, *name, text.clone(), scaled(text, *factor)));
-            }
-        }
-    }
-    for (name, factor) in definition.synonyms {
-        if let Some(text) = broker.explicit(name) {
-            found.push((Source::StaticBroker, *name, text.to_owned(), scaled(text, *factor)));
+            found.extend(find(source, name).map(|text| (source, *name, text.to_owned(), scaled(text, *factor))));
         }
     }
     found
+}
+
+/// The value in effect of a broker's setting that has keys in several units.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InEffect {
+    /// The key that decides.
+    pub key: &'static str,
+    /// Where that key has its value from.
+    pub source: Source,
+    /// The value in the unit of the key that was asked for. It may have a fraction.
+    pub value: String,
+}
+
+/// Returns what is in effect for a key such as `log.retention.ms` or `log.retention.hours`, by the rule that topics get their
+/// values by; `None` if the key decides by itself. `find` returns the text of a broker's key at a source.
+pub fn in_effect<'a>(key: &str, find: impl Fn(Source, &str) -> Option<&'a str>) -> Option<InEffect> {
+    let unit_in = |topic: &TopicDefinition| topic.synonyms.iter().find(|(name, _)| *name == key).map(|(_, unit)| *unit);
+    let mut with_units = TOPIC_KEYS.iter().filter(|topic| topic.synonyms.len() > 1);
+    let (topic, unit) = with_units.find_map(|topic| Some((topic, unit_in(topic)?)))?;
+    let (source, decides, value) = match of_broker(topic, find).into_iter().next() {
+        Some((source, name, _, value)) => (source, name, value),
+        None => (Source::Default, topic.synonyms.last()?.0, topic.key.default?.to_owned()),
+    };
+    let value = match value.parse::<i64>() {
+        Ok(ms) if ms > 0 && unit > 1 => (ms as f64 / unit as f64).to_string(),
+        _ => value,
+    };
+    (decides != key).then_some(InEffect { key: decides, source, value })
 }
 
 fn scaled(text: &str, factor: i64) -> String {

@@ -6,7 +6,7 @@ use crate::answer::Refusal;
 use crate::app::{App, Work};
 use crate::request::Asked;
 use coreline_client::each_node::brokers;
-use coreline_client::settings::BROKER;
+use coreline_client::settings::{BROKER, show_in_effect};
 use coreline_client::{Trouble, check_code, str_bytes};
 use coreline_connection::Client;
 use coreline_security::Resource;
@@ -40,8 +40,11 @@ impl Setting {
 pub(super) fn describe(client: &mut Client, kind: i8, name: &str) -> Result<Vec<Setting>, Trouble> {
     let resource = DescribeConfigsResource::default().with_resource_type(kind).with_resource_name(str_bytes(name));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]).with_include_documentation(true);
-    let found = client.call(&request)?.results.pop().ok_or("the DescribeConfigs response has no result")?;
+    let mut found = client.call(&request)?.results.pop().ok_or("the DescribeConfigs response has no result")?;
     check_code(found.error_code, found.error_message.as_ref())?;
+    if kind == BROKER {
+        show_in_effect(&mut found.configs);
+    }
     let settings = found.configs.into_iter().map(|config| Setting {
         name: config.name.to_string(),
         value: config.value.map(|value| value.to_string()),
