@@ -1,7 +1,7 @@
 //! Everything that is found out about a plan before its first change.
 
 use super::cluster::Cluster;
-use super::requests;
+use super::{min_in_sync, requests};
 use crate::record_loss::{self, Losses};
 use crate::setting::settings_of_a_broker;
 use coreline_client::topic_changes::Mode;
@@ -28,6 +28,8 @@ pub(super) struct Findings {
     pub(super) problems: Vec<Problem>,
     pub(super) warnings: Vec<Problem>,
     pub(super) losses: Losses,
+    /// Where `min.insync.replicas` gets lower.
+    pub(super) lowered: Vec<String>,
     pub(super) exposures: Vec<String>,
 }
 
@@ -48,6 +50,7 @@ pub(super) fn check(
     }
     found.problems.extend(requests::send(&mut cluster.client, file, plan, Mode::ValidateOnly)?);
     found.losses = losses(cluster, plan)?;
+    found.lowered = min_in_sync::lowered(cluster, plan)?;
 
     let rights = Rights::of(now, cluster.are_groups_on == Some(true));
     let are_groups_off = cluster.are_groups_on.is_some() && !rights.are_groups_on_after(plan);

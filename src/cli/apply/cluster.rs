@@ -1,5 +1,6 @@
 //! Reads the state of a cluster of Coreline or Kafka. What the user may not read is an error, and never taken for nothing.
 
+use super::min_in_sync;
 use crate::acl::acl_of;
 use crate::kafka::configs::{Kind, is_set_on_entity, settings};
 use crate::mirror::is_read_only;
@@ -51,12 +52,21 @@ pub(super) struct Cluster {
     /// Whether ACLs for groups and roles have an effect; `None` unless roles were read.
     pub(super) are_groups_on: Option<bool>,
     is_coreline: Option<bool>,
+    /// The topics of Kafka that inherit a `min.insync.replicas` above 1, each with its source and its value.
+    inherited: BTreeMap<String, (i8, String)>,
 }
 
 impl Cluster {
     pub(super) fn connect(access: ClusterAccess) -> Result<Self, String> {
         let client = Client::connect(&access.servers, &access.options)?;
-        Ok(Self { access, client, secrets: BTreeSet::new(), are_groups_on: None, is_coreline: None })
+        Ok(Self {
+            access,
+            client,
+            secrets: BTreeSet::new(),
+            are_groups_on: None,
+            is_coreline: None,
+            inherited: BTreeMap::new(),
+        })
     }
 
     /// Reads sections, and of the topics those that are `wanted`. ACLs are missing without an authorizer, and roles on Kafka.
@@ -78,6 +88,17 @@ impl Cluster {
             state.quotas = Some(self.quotas().map_err(about("quotas"))?);
         }
         Ok(state)
+    }
+
+    /// Makes the `min.insync.replicas` that topics of Kafka inherit their own, where `is_wanted` says so for a topic, the source and
+    /// the value. It is usually in the files of the brokers, which a move to another cluster leaves behind.
+    pub(super) fn add_inherited(&self, state: &mut State, is_wanted: impl Fn(&str, i8, &str) -> bool) {
+        for (name, topic) in state.topics.iter_mut().flatten() {
+            if let Some((_, value)) = self.inherited.get(name).filter(|(source, value)| is_wanted(name, *source, value))
+            {
+                topic.config.insert(min_in_sync::KEY.to_owned(), value.clone());
+            }
+        }
     }
 
     /// Returns false for Kafka. The settings of any topic tell that; otherwise Kafka closes the connection at an unknown API.
@@ -106,10 +127,17 @@ impl Cluster {
         listed.retain(|name, topic| !topic.internal && !is_internal(name) && wanted(name));
         let moving = visible_reassignments(&mut self.client)?;
         let (names, mut topics): (Vec<&str>, _) = (listed.keys().map(String::as_str).collect(), BTreeMap::new());
-        let Self { client, secrets, is_coreline, .. } = self;
+        let Self { client, secrets, is_coreline, inherited, .. } = self;
         describe_topics(client, &names, None, |name, settings| {
             let Some(topic) = listed.get(name) else { return };
-            is_coreline.get_or_insert_with(|| settings.iter().any(|one| one.name.starts_with("coreline.")));
+            let is_kafka =
+                !*is_coreline.get_or_insert_with(|| settings.iter().any(|one| one.name.starts_with("coreline.")));
+            if let Some(min) = settings.iter().find(|one| is_kafka && one.name.as_str() == min_in_sync::KEY)
+                && let Some(value) = min.value.as_deref().filter(|value| *value != "1")
+                && !is_set_on_entity(Kind::Topic, "", min.config_source)
+            {
+                inherited.insert(name.to_owned(), (min.config_source, value.to_owned()));
+            }
             // A reassignment counts as complete, so that it is not started again.
             let leaving = |index| moving.get(&(name.to_owned(), index)).map_or(0, |going_on| going_on.removing.len());
             let factors: BTreeSet<usize> = (0..)

@@ -4,6 +4,7 @@ use super::TIMEOUT;
 use super::cluster::{Cluster, Sections};
 use crate::CommonArgs;
 use crate::terminal::note;
+use coreline_config::Source;
 use coreline_desired_state::state::{Prefixes, is_transient};
 use coreline_desired_state::write::{to_json, to_yaml};
 
@@ -27,6 +28,8 @@ pub(crate) fn run(args: &ExportArgs) -> Result<String, String> {
     let mut cluster = Cluster::connect(args.common.access(TIMEOUT)?)?;
     let sections = Sections { settings: shown.claim(""), topics: true, rights: true, quotas: true };
     let mut state = cluster.state(sections, |name| shown.claim(name))?;
+    cluster
+        .add_inherited(&mut state, |_, source, _| !sections.settings || source != Source::DynamicDefaultBroker.wire());
     for topic in state.topics.iter_mut().flat_map(|topics| topics.values_mut()) {
         topic.config.retain(|key, _| !is_transient(key));
     }

@@ -6,6 +6,7 @@
 mod checks;
 mod cluster;
 pub(crate) mod export;
+mod min_in_sync;
 mod requests;
 
 use crate::dry_run::DryRun;
@@ -54,7 +55,7 @@ pub(crate) struct ApplyArgs {
     /// Also delete what the file lacks, within its prefixes. Internal, protected and mirrored topics always stay.
     #[arg(long)]
     prune: bool,
-    /// Allow changes that delete records.
+    /// Allow changes that delete records, or that lower min.insync.replicas.
     #[arg(long)]
     accept_loss: bool,
     /// Allow changes that lift a denial, add one without effect, or delete the last ACL of a resource.
@@ -90,6 +91,13 @@ pub(crate) fn run(args: &ApplyArgs) -> ExitCode {
 
 fn apply(args: &ApplyArgs) -> Result<ExitCode, String> {
     let file = read(&read_text(&args.file)?, UNITS).map_err(|problems| args.failure(problems, UNCHANGED))?;
+    if args.prune && file.prefixes.0.is_empty() {
+        return Err(format!(
+            "--prune looks only within the prefixes of the file, and {} has none: write prefixes: [\"\"] to claim everything, \
+             as `coreline export --prefix ''` does; {UNCHANGED}",
+            args.file.display()
+        ));
+    }
     let mut cluster = Cluster::connect(args.common.access(TIMEOUT)?)?;
     let (plan, findings) = terminal::with_clock(None, || compare(args, &file, &mut cluster))?;
     let changes = changes(&plan);
@@ -137,7 +145,12 @@ fn read_text(path: &Path) -> Result<String, String> {
 
 fn compare(args: &ApplyArgs, file: &File, cluster: &mut Cluster) -> Result<(Plan, Findings), String> {
     let is_listed = |name: &str| file.state.topics.as_ref().is_some_and(|topics| topics.contains_key(name));
-    let now = cluster.state(Sections::needed_by(file), |name| is_listed(name) || file.prefixes.claim(name))?;
+    let mut now = cluster.state(Sections::needed_by(file), |name| is_listed(name) || file.prefixes.claim(name))?;
+    // An export has these values, and must match the cluster that it was taken from.
+    cluster.add_inherited(&mut now, |name, _, value| {
+        let listed = file.state.topics.as_ref().and_then(|topics| topics.get(name)?.config.get(min_in_sync::KEY));
+        listed.is_some_and(|listed| listed == value)
+    });
     let has_unlisted = now.topics.iter().flatten().any(|(name, _)| !is_listed(name));
     let mirrored = if has_unlisted && args.prune { cluster.mirrored_topics()? } else { Default::default() };
     let plan = plan(file, &now, &mirrored, args.prune);
@@ -154,9 +167,10 @@ fn report(args: &ApplyArgs, changes: &[Change], plan: &Plan, findings: &Findings
     note_some(findings.warnings.iter().map(|warning| format!("WARNING: {}: {warning}", args.file.display())));
     let losses = findings.losses.iter().map(|(topic, records)| crate::record_loss::in_words(topic, *records));
     note_some(losses.map(|loss| format!("WARNING: this {loss}")));
+    note_some(findings.lowered.iter().map(|lowered| format!("WARNING: this {lowered}")));
     note_some(findings.exposures.iter().map(|exposure| format!("WARNING: this {exposure}")));
     let flags = [
-        (!findings.losses.is_empty() && !args.accept_loss).then_some("--accept-loss"),
+        (findings.losses.len() + findings.lowered.len() > 0 && !args.accept_loss).then_some("--accept-loss"),
         (!findings.exposures.is_empty() && !args.accept_exposure).then_some("--accept-exposure"),
     ];
     Ok(flags.into_iter().flatten().collect::<Vec<_>>().join(" and "))
@@ -186,6 +200,7 @@ fn to_json(changes: &[Change], plan: &Plan, findings: &Findings) -> Value {
         "changes": changes.iter().map(change).collect::<Value>(),
         "kept": plan.kept,
         "records_at_risk": findings.losses,
+        "lowered": findings.lowered,
         "exposures": findings.exposures,
         "warnings": findings.warnings.iter().map(ToString::to_string).collect::<Value>(),
     })

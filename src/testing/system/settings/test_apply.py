@@ -33,10 +33,12 @@ def test_a_file_is_applied_exported_and_pruned(node):
     refused(apply(server, SHOP.replace("retention.ms: 2592000000", "retention.mss: 1")), "line 12: topic shop.orders")
     assert node.run("topic", "list") == ""
     assert "+ topic shop.orders" in must(apply(server, SHOP))
-    for same in SHOP.replace("2592000000", "30d"), node.run("export", "--prefix", ""), node.run("export", "--json"):
+    for same in SHOP.replace("2592000000", "30d"), node.run("export", "--prefix", ""), node.run("export", "--prefix", "", "--json"):
         assert must(apply(server, same, "--dry-run", "--prune")) == "The cluster matches the file.\n"
 
+    plain = node.run("export")
     node.run("topic", "create", "other")
+    refused(apply(server, plain, "--dry-run", "--prune"), "has none")
     node.run("produce", "shop.customers", "-k", ":", input="a:1\nb:2\n")
     nothing = "{prefixes: [shop.], topics: {}, acls: []}"
     must(apply(server, nothing))
@@ -44,6 +46,19 @@ def test_a_file_is_applied_exported_and_pruned(node):
     must(apply(server, nothing, "--prune", "--accept-loss", "--accept-exposure"))
     assert node.run("topic", "list").split() == ["other", "shop.orders"]
     assert json.loads(node.run("acl", "list", "--json")) == []
+
+
+@pytest.mark.rotating
+def test_a_lower_min_insync_replicas_must_be_meant(cluster):
+    server = cluster.address(1)
+    # Kafka 4.1 stores its default for the cluster, so an export has it.
+    of_kafka = "settings: {min.insync.replicas: 1}"
+    refused(apply(server, of_kafka), "lowers min.insync.replicas of new topics from 2 to 1", "add --accept-loss")
+    must(apply(server, "topics: {orders: {}, pay: {config: {min.insync.replicas: 3}}, same: {config: {min.insync.replicas: 2}}}"))
+    refused(apply(server, of_kafka), "of topic orders from 2 to 1")
+    refused(apply(server, "topics: {pay: {}}"), "of topic pay from 3 to 2")
+    must(apply(server, "topics: {same: {}}"))
+    must(apply(server, of_kafka, "--accept-loss"))
 
 
 @pytest.mark.rotating
