@@ -354,7 +354,7 @@ groups:
 
       # Raise the threshold if coreline.backup.interval.ms is above 5 minutes.
       - alert: CorelineBackupTooOld
-        expr: min by (job) (coreline_backup_age_seconds) > 600
+        expr: min by (job) (coreline_backup_age_seconds) > 600 unless min by (job) (coreline_backup_age_seconds) < 2 * max by (job) (coreline_backup_interval_seconds)
         for: 5m
         labels:
           severity: critical

@@ -237,6 +237,9 @@ impl<R: Runtime> Feature<R> for Backups<R> {
     fn report<'a>(&'a self, report: &'a mut ShardReport, _: &'a Steps<'a, R>) -> LocalBoxFuture<'a, ()> {
         if let Some(age) = self.tasks.borrow().as_ref().and_then(|tasks| tasks.driver.age().or(tasks.watcher.age())) {
             report.samples.real(Family::BackupAge, age.as_secs_f64());
+            if let Some(schedule) = schedule_of(&self.shard.config, &self.shard.image()) {
+                report.samples.real(Family::BackupInterval, schedule.interval.as_secs_f64());
+            }
         }
         Box::pin(std::future::ready(()))
     }

@@ -62,6 +62,8 @@ families! {
         "Bytes of records appended to a topic.";
     BackupAge Gauge "coreline_backup_age_seconds" ["shard"]
         "Age of the last complete backup: a restore would lose what was written in this time. Each broker reports it. Without a known backup, it is the time since 1970.";
+    BackupInterval Gauge "coreline_backup_interval_seconds" ["shard"]
+        "The value of coreline.backup.interval.ms, while backups are enabled.";
     BalancerMoves Gauge "coreline_balancer_moves" ["shard" "state"]
         "Moves of the balancer that are planned or in_progress, and reassignments that are blocked: they wait for more than their own copying. Only the broker that runs the balancer reports its metrics.";
     BalancerPlannedBytes Gauge "coreline_balancer_planned_bytes" ["shard"]

@@ -48,6 +48,7 @@ tests:
       - {series: 'coreline_mirror_partitions{job="coreline", instance="a", mirror="m", state="written_at_source"}', values: '1x420'}
       - {series: 'kafka_server_brokertopicmetrics_remotecopylagbytes{job="coreline", instance="a", topic="t"}', values: '0+1000x420'}
       - {series: 'coreline_backup_age_seconds{job="coreline", instance="a", shard="0"}', values: '0+60x420'}
+      - {series: 'coreline_backup_interval_seconds{job="coreline", instance="a", shard="0"}', values: '3600x420'}
       - {series: 'coreline_certificate_expiry_timestamp_seconds{job="coreline", instance="a", listener="ssl"}', values: '2592000x420'}
       - {series: 'coreline_balancer_moves{job="coreline", instance="a", shard="0", state="blocked"}', values: '3x420'}
       - {series: 'coreline_balancer_brokers{job="coreline", instance="a", shard="0", mode="unstable"}', values: '1x420'}
@@ -149,6 +150,8 @@ tests:
       - {series: 'coreline_mirror_partitions{job="coreline", instance="a", mirror="m", state="written_at_source"}', values: '0x420'}
       - {series: 'kafka_server_brokertopicmetrics_remotecopylagbytes{job="coreline", instance="a", topic="t"}', values: '0x340 900000-10000x79'}
       - {series: 'coreline_backup_age_seconds{job="coreline", instance="a", shard="0"}', values: '60x400 1700000000 60x19'}
+      - {series: 'coreline_backup_age_seconds{job="coreline-daily", instance="c", shard="0"}', values: '0+60x420'}
+      - {series: 'coreline_backup_interval_seconds{job="coreline-daily", instance="c", shard="0"}', values: '86400x420'}
       - {series: 'coreline_balancer_moves{job="coreline", instance="a", shard="0", state="in_progress"}', values: '32x420'}
       - {series: 'coreline_balancer_moves{job="coreline", instance="a", shard="0", state="blocked"}', values: '0x400 4x3 0x16'}
       - {series: 'coreline_balancer_obstacles{job="coreline", instance="a", shard="0"}', values: '0x400 1x3 0x16'}
