@@ -52,6 +52,21 @@ fn parse_listener(text: &str) -> Result<String, String> {
     }
 }
 
+/// Refuses to pass the permissions of its own login on to the network.
+fn check_exposure(args: &RegistryArgs, is_local: bool, is_secured: bool) -> Result<(), String> {
+    if is_local {
+        return Ok(());
+    }
+    let address = &args.listener;
+    let exposure =
+        format!("authentication is off: any client that can reach {address} can read, change and delete all schemas");
+    if is_secured && !args.accept_exposure {
+        return Err(refusal(&exposure, &["--accept-exposure"]));
+    }
+    tracing::warn!("{exposure}");
+    Ok(())
+}
+
 /// Runs the command until a signal ends it.
 ///
 /// # Errors
@@ -61,17 +76,8 @@ pub(crate) fn run(args: &RegistryArgs) -> Result<String, String> {
     let refused = |cause: std::io::Error| format!("--listener {}: {cause}", args.listener);
     let addresses: Vec<SocketAddr> = args.listener.to_socket_addrs().map_err(refused)?.collect();
     let is_local = addresses.iter().all(|address| address.ip().is_loopback());
-    if !is_local {
-        let exposure = format!(
-            "authentication is off: any client that can reach {} can read, change and delete all schemas",
-            args.listener
-        );
-        let security = &access.options.security;
-        if (security.login.is_some() || security.tls.is_some()) && !args.accept_exposure {
-            return Err(refusal(&exposure, &["--accept-exposure"]));
-        }
-        tracing::warn!("{exposure}");
-    }
+    let security = &access.options.security;
+    check_exposure(args, is_local, security.login.is_some() || security.tls.is_some())?;
     let listener = TcpListener::bind(&addresses[..]).map_err(refused)?;
     listener.set_nonblocking(true).map_err(refused)?;
     let address = listener.local_addr().map_err(refused)?;
@@ -109,5 +115,16 @@ mod tests {
         for wrong in ["", "http://", "http://a", "http://a:b", "http://a:1/b", "https://a:1"] {
             assert!(parse_listener(wrong).is_err_and(|why| why.contains("expected http://HOST:PORT")), "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_secured_cluster_is_opened_to_the_network_only_if_that_is_meant() {
+        let passes = |is_local, is_secured, accept_exposure| {
+            let (bootstrap_server, listener) = (String::new(), String::new());
+            let args = RegistryArgs { bootstrap_server, config: ConfigArgs::default(), listener, accept_exposure };
+            check_exposure(&args, is_local, is_secured).is_ok()
+        };
+        assert!(passes(true, true, false) && passes(false, false, false) && passes(false, true, true));
+        assert!(!passes(false, true, false));
     }
 }

@@ -34,11 +34,3 @@ def test_consumers_honour_or_refuse_what_changes_the_result(node, home):
         assert done.returncode == 1 and expected in done.stderr, done
     with_settings("allow.auto.create.topics=false", "kafka-console-consumer", "--topic", "ordres", "--timeout-ms", 200)
     assert "ordres" not in must(with_settings("group.id=app\ntransactional.id=pay", "topic", "list"))
-
-
-def test_a_registry_does_not_open_a_secured_cluster_by_mistake(home, binary):
-    file = home / "client.properties"
-    file.write_text("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=a\nsasl.password=b\n")
-    # The refusal comes before the address is bound.
-    done = attempt(BINARY, "registry", "--listener", "192.0.2.1:8081", "--command-config", file)
-    assert done.returncode == 1 and "--accept-exposure" in done.stderr, done
