@@ -2,6 +2,7 @@
 
 mod changes;
 mod cluster_facts;
+mod in_effect;
 pub(super) mod load;
 pub(super) mod node_settings;
 mod preview;
@@ -15,7 +16,7 @@ use crate::client_security;
 use cluster_facts::ClusterFacts;
 use coreline_broker::fatal::ExitReason;
 use coreline_client::ClusterAccess;
-use coreline_config::{Explained, Origin, Override, Unused, explain, unused_settings};
+use coreline_config::{Explained, Origin, Override, Unused, unused_settings};
 use load::{Loaded, is_formatted};
 use node_settings::NodeSettings;
 use preview::Preview;
@@ -51,6 +52,8 @@ enum Action {
         client: client_security::ConfigArgs,
     },
     /// Print the effective value of each key, and where it comes from.
+    ///
+    /// Values that were set at run time come from the metadata in the node's data directory, if it can read that.
     Show {
         /// The same as --config.
         #[arg(conflicts_with = "config")]
@@ -99,7 +102,17 @@ pub(crate) fn run(args: &ConfigArgs) -> ExitCode {
             if found.errors.is_empty() { printed } else { invalid }
         }
         (Action::Show { .. }, Ok(config)) => {
-            let all = explain(config, &loaded.settings);
+            let (all, has_metadata) = match in_effect::explained(config, &loaded.settings) {
+                Ok(found) => found,
+                Err(why) => return super::finish(Err(why)),
+            };
+            if !has_metadata {
+                crate::terminal::note(format_args!(
+                    "Values that were set at run time are missing, because {} has no metadata of this node that can be read. \
+                     `coreline setting list --all` asks the running brokers.",
+                    config.data_dir.display()
+                ));
+            }
             let part = config.part_in_cluster();
             print(if settings.json { as_json(&all) } else { format!("# {part}\n{}", as_text(&all)) })
         }
@@ -249,6 +262,9 @@ fn as_text(all: &[Explained]) -> String {
             Origin::File(number) => format!("file, line {number}"),
             Origin::Variable => "environment variable".to_owned(),
             Origin::Override => "override".to_owned(),
+            Origin::Inherited => "taken from the other brokers".to_owned(),
+            Origin::Cluster => "set at run time for all brokers".to_owned(),
+            Origin::Broker => "set at run time for this broker".to_owned(),
             Origin::Synonym(key) => format!("synonym {key}"),
             Origin::Default => "default".to_owned(),
         };
@@ -265,6 +281,9 @@ fn as_json(all: &[Explained]) -> String {
             Origin::File(line) => ("file", Some(("line", line.into()))),
             Origin::Variable => ("variable", None),
             Origin::Override => ("override", None),
+            Origin::Inherited => ("inherited", None),
+            Origin::Cluster => ("cluster", None),
+            Origin::Broker => ("broker", None),
             Origin::Synonym(key) => ("synonym", Some(("synonym", key.into()))),
             Origin::Default => ("default", None),
         };
@@ -363,7 +382,7 @@ mod tests {
     #[test]
     fn the_output_names_the_source_of_each_value() {
         let loaded = loaded(&[("num.partitions", "3"), ("broker.id", "4"), ("ssl.key.password", "secret")]);
-        let all = explain(loaded.config.as_ref().expect("valid"), &loaded.settings);
+        let all = coreline_config::explain(loaded.config.as_ref().expect("valid"), &loaded.settings);
         let text = as_text(&all);
         let line = |key: &str| text.lines().find(|line| line.starts_with(key)).expect(key);
         let words = |key: &str| line(key).split_whitespace().collect::<Vec<_>>().join(" ");

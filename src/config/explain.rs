@@ -19,6 +19,12 @@ pub enum Origin {
     Variable,
     /// The command line.
     Override,
+    /// The other brokers, when this one joined.
+    Inherited,
+    /// The metadata, for all brokers.
+    Cluster,
+    /// The metadata, for this broker.
+    Broker,
     /// Another key.
     Synonym(&'static str),
     /// The key is not set.
@@ -50,15 +56,24 @@ pub struct Explained {
 }
 
 /// Returns the effective value of every key of a broker, then the other settings. `settings` are those from which `config`
-/// was read. Secrets are hidden.
+/// was read, and after them those of the metadata. Of two for one key, the later one counts. Secrets are hidden.
 pub fn explain(config: &BrokerConfig, settings: &[Setting]) -> Vec<Explained> {
     let last: BTreeMap<&str, &Setting> = settings.iter().map(|setting| (setting.key.as_str(), setting)).collect();
     let without_effect =
         |key: &str| config.unused.iter().find(|unused| unused.key == key).map(|unused| unused.why.clone());
+    let find = |source: Source, name: &str| {
+        let is_at = |setting: &&&Setting| match setting.origin {
+            Origin::Broker => source == Source::DynamicBroker,
+            Origin::Cluster => source == Source::DynamicDefaultBroker,
+            _ => false,
+        };
+        let stored = last.get(name).filter(is_at).map(|setting| setting.value.as_str());
+        stored.or_else(|| config.explicit(name).filter(|_| source == Source::StaticBroker))
+    };
     let obeyed = BROKER_KEYS.iter().map(|d| {
-        let other_unit =
-            in_effect(d.name, |source, name| config.explicit(name).filter(|_| source == Source::StaticBroker));
-        let (value, origin) = match (other_unit, config.explicit(d.name), last.get(d.name)) {
+        let sources = [Source::DynamicBroker, Source::DynamicDefaultBroker, Source::StaticBroker];
+        let own = sources.into_iter().find_map(|source| find(source, d.name));
+        let (value, origin) = match (in_effect(d.name, find), own, last.get(d.name)) {
             (Some(other), ..) => (Some(other.value), Origin::Synonym(other.key)),
             (None, Some(value), Some(setting)) => (Some(value.to_owned()), setting.origin),
             _ => match by_synonym(config, d.name) {

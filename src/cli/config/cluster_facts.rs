@@ -43,6 +43,8 @@ pub(super) struct ClusterFacts {
     pub(super) brokers: BTreeSet<i32>,
     /// The settings that are stored for all brokers.
     pub(super) stored: BTreeMap<String, String>,
+    /// Those for this broker; empty unless its metadata were read.
+    pub(super) stored_for_node: BTreeMap<String, String>,
     /// Each topic, and whether it is protected from deletion.
     pub(super) topics: BTreeMap<String, bool>,
     /// The names of its mirrors.
@@ -83,6 +85,7 @@ impl ClusterFacts {
             acls: image.security.acls.iter().cloned().collect(),
             brokers: image.brokers.keys().map(|id| id.0).collect(),
             stored: image.broker_configs.get(&None).cloned().unwrap_or_default(),
+            stored_for_node: image.broker_configs.get(&Some(BrokerId(config.node_id))).cloned().unwrap_or_default(),
             topics: image
                 .topics()
                 .map(|topic| (topic.name.to_string(), deletion::is_protected(&topic.configs)))
@@ -147,6 +150,7 @@ impl ClusterFacts {
             acls,
             brokers: registered,
             stored,
+            stored_for_node: BTreeMap::new(),
             mirrors: mirrors.into_iter().map(|mirror| mirror.name).collect(),
             missing_levels,
             too_old,

@@ -37,6 +37,22 @@ def test_the_check_names_what_startup_refuses(node, home):
     assert attempt(BINARY, "config", "check", "--config", node.config, *elsewhere).returncode == 1, "nobody responds"
 
 
+@pytest.mark.settings("log.retention.hours=48", "message.max.bytes=5000")
+def test_show_and_list_agree_on_the_values_in_effect(node):
+    def values(text):
+        return {one["key"]: one["value"] for one in json.loads(text) if one["key"].startswith(("log.retention.", "log.roll.", "message.max."))}
+
+    def in_effect():
+        shown = values(attempt(BINARY, "config", "show", node.config, "--json").stdout)
+        assert shown == values(node.run("setting", "list", "--all", "--json"))
+        return [shown[key] for key in ("log.retention.ms", "log.retention.hours", "message.max.bytes")]
+
+    assert in_effect() == ["172800000", "48", "5000"]
+    node.run("setting", "set", "log.retention.ms=3d", "message.max.bytes=6000")
+    node.run("setting", "set", "message.max.bytes=7000", "--broker", 1)
+    assert in_effect() == ["259200000", "72", "7000"]
+
+
 def test_the_check_names_changes_to_a_node_of_an_earlier_release(node):
     node.run("topic", "create", "orders", "--config", "coreline.deletion.protection=true")
     properties = node.data / "meta.properties"
