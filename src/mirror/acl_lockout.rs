@@ -2,6 +2,7 @@
 //! the clients of its own topics.
 
 use super::first_few;
+use super::source_response_parsing::{Cluster, allows};
 use coreline_cluster::controller::commands::{SourceSecurity, security_records};
 use coreline_cluster::controller::mirrors::Copied;
 use coreline_cluster::controller::security::SecurityChange;
@@ -17,6 +18,9 @@ use std::collections::BTreeSet;
 /// Why copied ACLs have no effect on a broker.
 pub(crate) const NOT_ENFORCED: &str = "has no authorizer, so the source's ACLs have no effect there, and any client can read the \
     mirrored topics. Set authorizer.class.name and super.users on all nodes";
+
+/// The user of the ACLs that only close a resource. It does not exist.
+pub(crate) const PLACEHOLDER: &str = "coreline-mirror-placeholder";
 
 /// The authorizer of this cluster, and its nodes.
 #[derive(Clone, Debug)]
@@ -35,7 +39,7 @@ fn unnamed() -> Principal {
 
 /// Returns an ACL that only ends the effect of `allow.everyone.if.no.acl.found` on a resource.
 fn placeholder(resource: ResourceKind, pattern: PatternKind, name: &str) -> Acl {
-    let (principal, host) = (Principal::user("coreline-mirror-placeholder"), "*".to_owned());
+    let (principal, host) = (Principal::user(PLACEHOLDER), "*".to_owned());
     Acl {
         resource,
         pattern,
@@ -54,6 +58,21 @@ pub(crate) fn closing_acl(left_out: &Acl, after: &Acls) -> Option<Acl> {
     let is_open = after.decide((&unnamed(), None), Operation::Describe, (*resource, name.as_str())) == Verdict::NoAcl;
     (is_open && matches!(resource, ResourceKind::Group | ResourceKind::TransactionalId) && name != WILDCARD)
         .then(|| placeholder(*resource, *pattern, name))
+}
+
+/// Returns the topics that any client may use at a source with an authorizer, if they have no ACL there.
+///
+/// Kafka hides the value of `allow.everyone.if.no.acl.found`. But if the mirror lacks a permission somewhere, it is no super user,
+/// and only that setting lets it do everything with a topic that has no ACL. Without such a proof, a topic counts as closed.
+pub(crate) fn open_without_acl(listing: &Cluster, is_declared_open: bool) -> BTreeSet<&str> {
+    let may_do_all = |operations: i32| {
+        [Operation::Write, Operation::Alter, Operation::Delete].into_iter().all(|it| allows(operations, it))
+    };
+    let topics = listing.topics.iter().filter(|(_, topic)| topic.error_code == 0);
+    let is_limited =
+        !allows(listing.operations, Operation::Alter) || topics.clone().any(|(_, topic)| !may_do_all(topic.operations));
+    let open = topics.filter(|(_, topic)| is_declared_open || is_limited && may_do_all(topic.operations));
+    open.map(|(name, _)| name.as_str()).collect()
 }
 
 impl Guard {
@@ -117,7 +136,12 @@ impl Guard {
     /// Returns ACLs that keep topics closed whose ACLs at the source, `there`, are all missing from those here, `after`. Any ACL
     /// closes a topic, so each one only denies, to a user that does not exist.
     pub(crate) fn closing_acls(&self, there: &Acls, after: &Acls, topics: &BTreeSet<&str>) -> Vec<Acl> {
-        let exposed = topics.iter().filter(|topic| self.is_open(after, topic) && !self.is_open(there, topic));
+        self.close(after, topics.iter().copied().filter(|topic| !self.is_open(there, topic)))
+    }
+
+    /// Returns ACLs that close those of some topics that the ACLs `after` leave open.
+    pub(crate) fn close<'a>(&self, after: &Acls, topics: impl IntoIterator<Item = &'a str>) -> Vec<Acl> {
+        let exposed = topics.into_iter().filter(|topic| self.is_open(after, topic));
         exposed.map(|topic| placeholder(ResourceKind::Topic, PatternKind::Literal, topic)).collect()
     }
 

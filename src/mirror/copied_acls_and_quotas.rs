@@ -28,6 +28,8 @@ pub(crate) struct Copies {
     pub groups: Handover,
     /// Its own roles, if ACLs for groups of users have an effect there.
     pub roles: Option<EnabledRoles>,
+    /// Its `allow.everyone.if.no.acl.found`. Release 0.5.0 does not tell it.
+    pub allows_without_acl: bool,
 }
 
 impl Copies {
@@ -39,6 +41,7 @@ impl Copies {
             handed_over: held_by(moved_from(cluster_id)),
             groups: Handover::of(image, cluster_id),
             roles: EnabledRoles::of(image.security.acls.roles()),
+            allows_without_acl: false,
         };
         for (name, link) in image.mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == cluster_id) {
             let set = if link.state == LinkState::Promoted { &mut copies.handed_over } else { &mut copies.echoes };

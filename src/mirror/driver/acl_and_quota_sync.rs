@@ -6,7 +6,9 @@ use super::create_change_delete::invalid;
 use super::source_client::{Listing, Source, all_acls};
 use super::source_error::SourceError;
 use super::topic_and_settings_sync::Leftovers;
-use crate::acl_lockout::{Guard, NOT_ENFORCED, acls_after, closing_acl, lockout_message, spare_cluster};
+use crate::acl_lockout::{
+    Guard, NOT_ENFORCED, PLACEHOLDER, acls_after, closing_acl, lockout_message, open_without_acl, spare_cluster,
+};
 use crate::copied_acls_and_quotas::{Copies, keep_for_topics_that_stayed, withheld};
 use crate::first_few;
 use crate::group_acls::{self, Differences, SourceGroups};
@@ -39,13 +41,21 @@ fn rights_of(security: &SourceSecurity) -> Inventory {
     acls.chain(quotas).map(|copied| (Item::Right(copied.clone()), finding(&copied))).collect()
 }
 
-/// Returns the ACLs that close what `allow.everyone.if.no.acl.found` would open with the ACLs `after`. `topics` are the new ones.
-fn closing_acls<'a>(
+/// The topics of one link, for [`closing_acls`].
+struct LinkTopics<'a> {
+    /// Those that it mirrors, or is about to create.
+    copies: BTreeSet<&'a str>,
+    /// See [`open_without_acl`].
+    open_there: BTreeSet<&'a str>,
+}
+
+/// Returns the ACLs that close what `allow.everyone.if.no.acl.found` would open with the ACLs `after`.
+fn closing_acls(
     guard: &Guard,
-    (image, states): (&'a ClusterImage, &States<'a>),
+    (image, states): (&ClusterImage, &States<'_>),
     seen: &Inventory,
     after: &Acls,
-    mut topics: BTreeSet<&'a str>,
+    LinkTopics { copies, open_there }: &LinkTopics<'_>,
 ) -> Vec<Acl> {
     // The placeholders of the last round are missing from `after`, and are made again for as long as they are needed.
     let (mut there, mut closing) = (Acls::default(), Vec::new());
@@ -55,18 +65,16 @@ fn closing_acls<'a>(
             closing.extend(closing_acl(acl, after).filter(|_| states.of(item, *finding) == State::Excluded));
         }
     }
-    // With those of other links, which would otherwise remove each other's ACLs.
-    let (mirrored, own): (Vec<_>, _) =
-        image.visible_topics().partition(|topic| image.mirrors.read_only(topic.id).is_some());
-    topics.extend(mirrored.into_iter().map(|topic| &*topic.name));
-    closing.extend(guard.closing_acls(&there, after, &topics));
-    // What the source removes must not open a topic that no longer follows it, or never did.
-    let own = own.into_iter().filter(|topic| !topic.internal).map(|topic| &*topic.name);
-    closing.extend(guard.closing_acls(
-        &image.security.acls,
-        after,
-        &own.chain(states.stopped.iter().copied()).collect(),
-    ));
+    // The source may have opened a stopped topic only to delete it, or have another one under its name.
+    let is_closed_there = |topic: &&str| !open_there.contains(topic) || states.stopped.contains(topic);
+    closing.extend(guard.close(after, copies.iter().copied().filter(is_closed_there)));
+    // With those of other links, which may copy no ACLs.
+    let mirrored = image.visible_topics().filter(|topic| image.mirrors.read_only(topic.id).is_some());
+    let mirrored = mirrored.map(|topic| &*topic.name).chain(copies.iter().copied());
+    closing.extend(guard.closing_acls(&there, after, &mirrored.collect()));
+    // What the source removes must not open any other topic. A link that has closed its own copy also decides when to open it.
+    let others = image.visible_topics().filter(|topic| !topic.internal && !copies.contains(&*topic.name));
+    closing.extend(guard.closing_acls(&image.security.acls, after, &others.map(|topic| &*topic.name).collect()));
     closing
 }
 
@@ -108,9 +116,12 @@ impl<H: MirrorHost> Mirrors<H> {
             None if source.is_known_as_coreline() => SourceGroups::Disabled,
             None => SourceGroups::Unknown,
         };
+        let is_declared_open = after.allows_without_acl;
         after.add_to(&mut security);
+        let guard = Guard::of(self.host.config()).filter(|guard| guard.rules.allows_without_acl);
+        let kind = if guard.is_some() && !is_declared_open { Listing::WithPermissions } else { Listing::All };
         // After the ACLs, because a topic may just have been deleted together with them.
-        let listing = if security.acls.is_some() { &source.metadata(Listing::All).await? } else { cluster };
+        let listing = if security.acls.is_some() { &source.metadata(kind).await? } else { cluster };
         let image = self.host.image();
         if !security.handed_over.is_empty() {
             let here = image.topics().map(|topic| &*topic.name).collect();
@@ -119,11 +130,19 @@ impl<H: MirrorHost> Mirrors<H> {
         }
         let (states, mut seen) = (States::new(&image, link)?.with_listing(listing), rights_of(&security));
         security.acls = security.acls.is_some().then(|| states.wanted_acls(&seen));
-        if let Some(guard) = Guard::of(self.host.config()).filter(|guard| guard.rules.allows_without_acl) {
-            let new =
-                selection.topics(cluster).map(|(name, _)| name.as_str()).filter(|name| image.topic(name).is_none());
-            let closing =
-                closing_acls(&guard, (&image, &states), &seen, &acls_after(&image, name, &security), new.collect());
+        let is_due = |name: &&str| {
+            image.topic(name).is_none()
+                && states.of(&Item::Topic((*name).to_owned()), Finding::Nothing) == State::Following
+        };
+        let new = selection.topics(cluster).map(|(name, _)| name.as_str()).filter(is_due);
+        if let Some(guard) = guard {
+            let is_copy = |id| image.mirrors.read_only(id).is_some_and(|topic| topic.link == name);
+            let copies = image.visible_topics().filter(|topic| is_copy(topic.id)).map(|topic| &*topic.name);
+            let topics = LinkTopics {
+                copies: copies.chain(new).collect(),
+                open_there: open_without_acl(listing, is_declared_open),
+            };
+            let closing = closing_acls(&guard, (&image, &states), &seen, &acls_after(&image, name, &security), &topics);
             security.acls.iter_mut().for_each(|acls| acls.extend(closing.iter().cloned()));
         }
         left.notes.extend(states.waiting_acls(&seen));
@@ -193,12 +212,23 @@ impl<H: MirrorHost> Mirrors<H> {
         }
         let names =
             Selection::of(link).map_err(invalid)?.topics(cluster).map(|(name, _)| name.clone()).collect::<Vec<_>>();
-        let open: Vec<String> = names.into_iter().filter(|name| guard.is_open(&after, name)).collect();
+        let (open, closed): (Vec<String>, Vec<String>) =
+            names.into_iter().partition(|name| guard.is_open(&after, name));
+        let placeholders = security.acls.iter().flatten().filter(|acl| acl.principal.name == PLACEHOLDER);
+        let placeholders: BTreeSet<&String> = placeholders.map(|acl| &acl.name).collect();
+        let closed = Vec::from_iter(closed.into_iter().filter(|name| placeholders.contains(name)));
+        let closed = (!closed.is_empty()).then(|| {
+            format!(
+                "Warning: only super users can use these topics here, because they have no ACL that is copied, and are not known to \
+                 be open at the source: {}. To open one, run `coreline acl add --allow-principal 'User:*' --operation All --topic NAME`.",
+                first_few(&closed, ", ")
+            )
+        });
         let open = (!open.is_empty()).then(|| {
             let topics = first_few(&open, ", ");
             format!("Warning: allow.everyone.if.no.acl.found lets any client here use these topics, which have no ACL: {topics}")
         });
-        Ok(open.into_iter().chain(groups.note.map(|note| format!("Warning: {note}."))).collect())
+        Ok(open.into_iter().chain(closed).chain(groups.note.map(|note| format!("Warning: {note}."))).collect())
     }
 
     /// A broker without an authorizer says so to anyone. One that does not respond is taken to be like this one.

@@ -28,8 +28,9 @@ impl<H: MirrorHost> Mirrors<H> {
     pub(crate) async fn origins(&self, cluster_id: &str) -> Result<DescribeMirrorResponse, CommandError> {
         self.host.catch_up(SUBMIT_TIMEOUT_MS).await?;
         let image = self.host.image();
-        let (origins, details_json) =
-            (reversal::origins(&image, cluster_id), Appended(Copies::of(&image, cluster_id).encode()));
+        let allows_without_acl = self.host.config().authorizer().is_some_and(|rules| rules.allows_without_acl);
+        let copies = Copies { allows_without_acl, ..Copies::of(&image, cluster_id) };
+        let (origins, details_json) = (reversal::origins(&image, cluster_id), Appended(copies.encode()));
         Ok(DescribeMirrorResponse { origins, details_json, ..Default::default() })
     }
 
@@ -94,7 +95,7 @@ impl<H: MirrorHost> Mirrors<H> {
         let has_begun = image.mirrors.links.get(name).is_some_and(|known| known.source_cluster_id == cluster.id)
             && image.mirrors.topics_of(name).any(|(_, t)| !t.rewinds.is_empty() && t.state != TopicState::Promoted);
         if !topics.is_empty() {
-            self.check_rights(&link, (&source, &cluster), caller.rights).await?;
+            refusals.extend(self.check_rights(&link, (&source, &cluster), caller.rights).await?);
             if request.action == Action::CheckReverse as i8 {
                 if image.mirrors.links.get(name).is_none_or(|known| known.source_cluster_id != cluster.id) {
                     check_new_link(&image, name)?;

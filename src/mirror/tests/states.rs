@@ -2,7 +2,7 @@
 
 use super::applications::{acl, acls};
 use super::metadata::{Bed, link};
-use crate::acl_lockout::closing_acl;
+use crate::acl_lockout::{closing_acl, open_without_acl};
 use crate::source_response_parsing::{Cluster, Topic};
 use crate::states::{Finding, Inventory, Item, State, States};
 use crate::topic_selection::set_local_retention;
@@ -182,5 +182,30 @@ fn a_tiered_copy_gets_a_local_retention_unless_it_has_one() {
             own.map(|(key, value)| (key.clone(), Some(value.clone()))).chain(after(true)).collect();
         let all: BTreeMap<_, _> = all.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
         assert_eq!(all, map(expected), "{source}; {here:?}");
+    }
+}
+
+#[test]
+fn a_topic_without_acls_is_open_at_the_source_only_with_a_proof() {
+    const ALL: i32 = i32::MAX;
+    const READ: i32 = 1 << coreline_security::acl_binding::Operation::Read as i32;
+    const UNTOLD: i32 = i32::MIN;
+    // What the mirror may do with the cluster and with the topics `a` and `b`, whether the source says that it is open, and the result.
+    let table: [(_, _, _, &[&str]); 5] = [
+        (ALL, [ALL, ALL], false, &[]),
+        (UNTOLD, [UNTOLD, UNTOLD], false, &[]),
+        (UNTOLD, [ALL, READ], false, &["a"]),
+        (READ, [ALL, ALL], false, &["a", "b"]),
+        (UNTOLD, [UNTOLD, UNTOLD], true, &["a", "b"]),
+    ];
+    for (operations, of_topics, is_declared_open, expected) in table {
+        let topics = ["a", "b"].into_iter().zip(of_topics);
+        let topics = topics.map(|(name, operations)| (name.to_owned(), Topic { operations, ..Topic::default() }));
+        let listing = Cluster { topics: topics.collect(), operations, ..Cluster::default() };
+        assert_eq!(
+            Vec::from_iter(open_without_acl(&listing, is_declared_open)),
+            expected,
+            "{operations} {of_topics:?}"
+        );
     }
 }
