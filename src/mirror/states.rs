@@ -167,7 +167,7 @@ impl<'a> States<'a> {
         }
         let stopped = copies.iter().filter(|(_, copy)| matches!(copy.state, TopicState::Stopped(_)));
         let stopped = stopped.map(|(name, _)| *name).collect();
-        let (moved, promotions) = (image.mirrors.moved(source), WholePromotions::of(image, source));
+        let (moved, promotions) = (image.mirrors.moved(source), WholePromotions::of(image, source, &BTreeSet::new()));
         Ok(Self { image, links, moved, promotions, copies, stopped })
     }
 

@@ -134,7 +134,8 @@ impl<H: MirrorHost> Mirrors<H> {
             image.topic(name).is_none()
                 && states.of(&Item::Topic((*name).to_owned()), Finding::Nothing) == State::Following
         };
-        let new = selection.topics(cluster).map(|(name, _)| name.as_str()).filter(is_due);
+        let new = Vec::from_iter(selection.topics(cluster).map(|(name, _)| name.as_str()).filter(is_due));
+        security.new_topics = new.iter().map(|name| (*name).to_owned()).collect();
         if let Some(guard) = guard {
             let is_copy = |id| image.mirrors.read_only(id).is_some_and(|topic| topic.link == name);
             let copies = image.visible_topics().filter(|topic| is_copy(topic.id)).map(|topic| &*topic.name);

@@ -208,7 +208,7 @@ impl<H: MirrorHost> Mirrors<H> {
         let image = self.host.image();
         let adds_topics = topics.iter().any(|topic| image.topic(&topic.name).is_none());
         let unsupported = self.follow_settings((name, link), source, &topics, &mut left).await?;
-        // An ACL that has moved with a whole mirror follows the source again as soon as it covers a mirrored topic.
+        // A controller of 0.5.0 revokes an ACL that has moved with a whole mirror only once it covers a mirrored topic.
         if adds_topics && image.mirrors.links.values().any(|other| other.state == LinkState::Promoted) {
             left.failures
                 .extend(self.follow_rights((name, link), (source, cluster), &mut Leftovers::default()).await.err());

@@ -209,3 +209,20 @@ fn a_topic_without_acls_is_open_at_the_source_only_with_a_proof() {
         );
     }
 }
+
+#[test]
+fn a_later_mirror_revokes_before_it_creates_a_topic() {
+    let mut bed = Bed::with_acls("+u write topic a, +y read topic n~");
+    bed.mirror(MirrorCommand::BeginPromotion(vec![(bed.id(), vec![0, 0])])).expect("begun");
+    let topics = vec![(bed.id(), LeaderEpoch(0))];
+    bed.mirror(MirrorCommand::EndPromotion { topics, ends_link: true, now_ms: 7 }).expect("promoted");
+    bed.add_second();
+    assert_eq!(bed.second_follows("a ab", ""), acls("+u write topic a, +y read topic n~"));
+    let new_topics = ["new".to_owned()].into();
+    bed.on_second(MirrorCommand::FollowSecurity(SourceSecurity {
+        acls: Some(acls("")),
+        new_topics,
+        ..Default::default()
+    }));
+    assert_eq!(BTreeSet::from_iter(bed.image.security.acls.iter().cloned()), acls("+u write topic a"));
+}

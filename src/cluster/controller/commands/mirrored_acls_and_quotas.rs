@@ -24,6 +24,9 @@ pub struct SourceSecurity {
     /// Those that the source copied from this cluster before it was promoted, even if it has deleted them since.
     #[serde(default)]
     pub handed_over: BTreeSet<Copied>,
+    /// The topics that the link creates next. ACLs on them follow the source from now on, so that none outlasts its revocation.
+    #[serde(default)]
+    pub new_topics: BTreeSet<String>,
 }
 
 pub(super) fn ownership(holder: &str, copied: &Copied, is_owned: bool) -> MetadataRecord {
@@ -84,8 +87,9 @@ pub fn security_records(image: &ClusterImage, name: &str, source: &SourceSecurit
     let wanted: BTreeMap<Copied, Option<QuotaLimit>> =
         acls.chain(quotas.map(|(entity, key, limit)| (Copied::Quota(entity.clone(), *key), Some(*limit)))).collect();
     let cluster = image.mirrors.links.get(name).map(|link| link.source_cluster_id.as_str());
-    let (moved, promotions) =
-        cluster.map(|id| (image.mirrors.moved(id), WholePromotions::of(image, id))).unwrap_or_default();
+    let (moved, promotions) = cluster
+        .map(|id| (image.mirrors.moved(id), WholePromotions::of(image, id, &source.new_topics)))
+        .unwrap_or_default();
     let mut followed = followed(image, name, source, &wanted.keys().cloned().collect());
     followed.retain(|copied, _| !promotions.has(copied));
     let change = |copied: &Copied, exists: bool, limit: Option<QuotaLimit>| {

@@ -291,9 +291,13 @@ pub struct WholePromotions<'a> {
 }
 
 impl<'a> WholePromotions<'a> {
-    /// Finds those of one source.
-    pub fn of(image: &'a ClusterImage, cluster_id: &str) -> Self {
-        let (mut found, mut mirrored, moved) = (Self::default(), BTreeSet::new(), image.mirrors.moved(cluster_id));
+    /// Finds those of one source. `new_topics` count as mirrored, although they do not exist yet.
+    pub fn of(image: &'a ClusterImage, cluster_id: &str, new_topics: &BTreeSet<String>) -> Self {
+        let (mut found, mut mirrored, moved) = (
+            Self::default(),
+            BTreeSet::from_iter(new_topics.iter().map(String::as_str)),
+            image.mirrors.moved(cluster_id),
+        );
         for (name, link) in image.mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == cluster_id) {
             let count = found.topics.len();
             for (id, topic) in image.mirrors.topics_of(name) {
