@@ -79,6 +79,13 @@ pub(crate) fn compare(acls: &BTreeSet<Acl>, source: &SourceGroups, here: &Roles)
                 "the ACLs for {all} have no effect at the source, but they have here, where {ENABLE} is true"
             ));
         }
+        (SourceGroups::Unknown, false) if !denied.is_empty() => {
+            let why = format!(
+                "the ACLs that deny {} have no effect here. Run {enable}, and add their members with `coreline role add`",
+                names(&denied)
+            );
+            return Differences { lost_denial: Some(why), note: None };
+        }
         (SourceGroups::Unknown, false) => {
             return note(format!(
                 "the ACLs for {all} neither allow nor deny anything here. If the source enforces them, run {enable}, and add \
@@ -155,12 +162,14 @@ mod tests {
             (&coreline, other_claim, "is groups there", "is groups there"),
             (&SourceGroups::Disabled, Roles::default(), "", ""),
             (&SourceGroups::Disabled, enabled(&[]), "", "no effect at the source"),
-            (&SourceGroups::Unknown, Roles::default(), "", "neither allow nor deny"),
+            (&SourceGroups::Unknown, Roles::default(), "deny Group:interns have no effect here", ""),
             (&SourceGroups::Unknown, enabled(&[]), "", "are not copied"),
         ] {
             let found = compare(&acls, source, &here);
             assert!(has(found.lost_denial.clone(), lost) && has(found.note.clone(), note), "{lost}, {note}: {found:?}");
         }
+        let allowing = [acl(Permission::Allow, Principal::group("staff"))].into();
+        assert!(has(compare(&allowing, &SourceGroups::Unknown, &Roles::default()).note, "neither allow nor deny"));
         let every = [acl(Permission::Deny, Principal::group(WILDCARD))].into();
         assert!(has(compare(&every, &coreline, &enabled(&[eve, ada])).lost_denial, "max in unused"));
         let of_user = [acl(Permission::Deny, Principal::user("interns"))].into();

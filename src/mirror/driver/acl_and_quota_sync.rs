@@ -161,15 +161,16 @@ impl<H: MirrorHost> Mirrors<H> {
     ) -> Result<(), SourceError> {
         let (mut security, groups) = self.read_rights((name, link), source, cluster, left).await?;
         left.notes.extend(groups.note);
-        // As a failure, it also stops a promotion.
-        left.failures.extend(groups.lost_denial.map(|why| SourceError { why, is_forbidden: true }));
         let (image, guard) = (self.host.image(), Guard::of(self.host.config()));
+        let mut exposure = groups.lost_denial;
         if guard.is_none() && security.acls.as_ref().is_some_and(|acls| !acls.is_empty()) {
-            left.notes.push(format!("broker {} {NOT_ENFORCED}", self.host.node_id()));
+            exposure = Some(format!("broker {} {NOT_ENFORCED}", self.host.node_id()));
         }
+        // As an error, it holds up new topics and a promotion. Revocations still arrive.
+        let result = exposure.map_or(Ok(()), |why| Err(SourceError { why, is_forbidden: true }));
         left.notes.extend(withheld(&image, &link.source_cluster_id, &security, Permission::Allow));
         if security_records(&image, name, &security).is_empty() {
-            return Ok(());
+            return result;
         }
         if let Some(why) = guard.and_then(|guard| guard.locked_out(&image, &acls_after(&image, name, &security))) {
             left.failures.push(format!("the ACLs on the cluster resource are not copied, because {why}").into());
@@ -178,7 +179,7 @@ impl<H: MirrorHost> Mirrors<H> {
         if !security_records(&image, name, &security).is_empty() {
             submit(&*self.host, name, MirrorCommand::FollowSecurity(security)).await.map_err(|error| error.message)?;
         }
-        Ok(())
+        result
     }
 
     /// Checks this cluster for a new link. `operator` are the rights of the client that asks for it. Returns warnings.
