@@ -6,14 +6,16 @@ use super::value::items;
 use coreline_security::settings::AllowedPaths;
 use std::path::PathBuf;
 
+const DEFAULT_PATH: &str = "/etc/coreline/mirrors";
+
 /// It is not dynamic: whoever may create a mirror often may change the settings of brokers, too.
 const ALLOWED_PATHS: Definition = Definition {
     name: "coreline.mirror.allowed.paths",
     kind: Kind::List,
-    default: Some("*"),
+    default: Some(DEFAULT_PATH),
     rule: Rule::Paths,
     dynamic: false,
-    doc: "The files, and the directories with files, that the settings of a mirror may name as key stores, trust stores, keytabs and ticket caches. * allows all files of this node, including its own keys. If empty, no file is allowed, and mirrors must use inline PEM settings.",
+    doc: "The files, and the directories with files, that the settings of a mirror may name as key stores, trust stores, keytabs and ticket caches. While it is not set, trust stores may be anywhere. * allows all files of this node, including its own keys. If empty, no file is allowed, and mirrors must use inline PEM settings.",
 };
 
 /// The keys.
@@ -22,8 +24,10 @@ pub(super) const KEYS: &[Definition] = &[ALLOWED_PATHS];
 impl BrokerConfig {
     /// Returns `coreline.mirror.allowed.paths`; `None` if all files are allowed.
     pub fn mirror_paths(&self) -> Option<AllowedPaths> {
-        let text = self.explicit(ALLOWED_PATHS.name).filter(|text| text.trim() != "*")?;
-        Some(AllowedPaths { key: ALLOWED_PATHS.name, paths: items(text).map(PathBuf::from).collect() })
+        let explicit = self.explicit(ALLOWED_PATHS.name);
+        let text = Some(explicit.unwrap_or(DEFAULT_PATH)).filter(|text| text.trim() != "*")?;
+        let paths = items(text).map(PathBuf::from).collect();
+        Some(AllowedPaths { key: ALLOWED_PATHS.name, paths, limits_trust_stores: explicit.is_some() })
     }
 }
 

@@ -14,6 +14,8 @@ pub struct AllowedPaths {
     pub key: &'static str,
     /// Absolute paths.
     pub paths: Vec<PathBuf>,
+    /// False if trust stores may be anywhere. Unlike a key, they let nobody act as the node.
+    pub limits_trust_stores: bool,
 }
 
 impl AllowedPaths {
@@ -36,8 +38,11 @@ impl AllowedPaths {
     }
 
     fn limit_tls(&self, tls: &mut TlsSettings, prefix: &str) -> Result<(), SettingError> {
-        for (key, store) in [("ssl.keystore.location", &tls.key_store), ("ssl.truststore.location", &tls.trust_store)] {
-            if let Some(StoreSource::File(file)) = store.as_ref().map(|store| &store.source) {
+        let trust_store = tls.trust_store.as_ref().filter(|_| self.limits_trust_stores);
+        for (key, store) in
+            [("ssl.keystore.location", tls.key_store.as_ref()), ("ssl.truststore.location", trust_store)]
+        {
+            if let Some(StoreSource::File(file)) = store.map(|store| &store.source) {
                 self.check(&format!("{prefix}{key}"), file)?;
             }
         }
@@ -78,7 +83,11 @@ mod tests {
     use crate::{Mechanism, Secret, SecurityProtocol};
 
     fn allowed() -> AllowedPaths {
-        AllowedPaths { key: "limit", paths: vec!["/etc/mirror".into(), "/etc/ca.pem".into()] }
+        AllowedPaths {
+            key: "limit",
+            paths: vec!["/etc/mirror".into(), "/etc/ca.pem".into()],
+            limits_trust_stores: true,
+        }
     }
 
     #[test]

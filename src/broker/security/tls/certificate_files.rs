@@ -226,8 +226,8 @@ pub(in crate::security) fn read_files(settings: &TlsSettings) -> Result<StoreFil
 /// As [`read_files`], without a warning about their permissions.
 pub(super) fn read_quietly(settings: &TlsSettings) -> Result<StoreFiles, String> {
     let [keys, authorities] = paths(settings);
-    let read = |key: &str, path: Option<PathBuf>, is_named: bool| {
-        if let (Some(path), Some(allowed)) = (&path, settings.allowed_paths.as_ref().filter(|_| is_named)) {
+    let read = |key: &str, path: Option<PathBuf>, is_limited: bool| {
+        if let (Some(path), Some(allowed)) = (&path, settings.allowed_paths.as_ref().filter(|_| is_limited)) {
             return read_allowed(path, allowed).map(Some).ok_or_else(|| allowed.refusal(key).to_string());
         }
         let unreadable = |path: &Path, cause: std::io::Error| {
@@ -236,9 +236,10 @@ pub(super) fn read_quietly(settings: &TlsSettings) -> Result<StoreFiles, String>
         };
         path.map(|path| fs::read(&path).map_err(|cause| unreadable(&path, cause))).transpose()
     };
+    let limits_trust = settings.allowed_paths.as_ref().is_some_and(|allowed| allowed.limits_trust_stores);
     Ok(StoreFiles {
         key_store: read("ssl.keystore.location", keys, true)?,
-        trust_store: read("ssl.truststore.location", authorities, settings.trust_store.is_some())?,
+        trust_store: read("ssl.truststore.location", authorities, limits_trust && settings.trust_store.is_some())?,
     })
 }
 

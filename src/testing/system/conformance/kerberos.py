@@ -212,7 +212,8 @@ def mirror() -> None:
     command = [binary, "mirror", "--bootstrap-server", f"127.0.0.1:{port}"]
     create = [*command, "create", "m", "--from", f"localhost:{SECURE}", "--source-config"]
     try:
-        run(*CORELINE, "start", port, env={**os.environ, "KRB5_CLIENT_KTNAME": str(keytab("alice")), "KRB5CCNAME": "MEMORY:mirror"})
+        allowed = f"coreline.mirror.allowed.paths={keytab('alice').parent}"
+        run(*CORELINE, "start", port, allowed, env={**os.environ, "KRB5_CLIENT_KTNAME": str(keytab("alice")), "KRB5CCNAME": "MEMORY:mirror"})
         if "KRB5_CLIENT_KTNAME" not in (said := run(*create, properties("bob", "bob/laptop"), check=False)):
             sys.exit(f"a mirror accepts another keytab than that of its brokers:\n{said}")
         run(*create, properties("alice", "alice"))

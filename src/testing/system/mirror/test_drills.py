@@ -233,7 +233,7 @@ def test_logins(programs, home, source, target):
         f'listener.name.sasl_ssl.oauthbearer.sasl.jaas.config={SECURITY}.oauthbearer.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub="kafka";',
     ]
     source.start_kafka(1, *listeners(source, SSL=mtls, SASL_SSL=sasl), *trust, *pem("keystore", home / "tls/127.0.0.1.pem"), *server)
-    target.start_coreline(1)
+    target.start_coreline(1, f"coreline.mirror.allowed.paths={home}")
     certificate = properties(home / "mtls", "security.protocol=SSL", *trust, *pem("keystore", home / "tls/mirror.pem"))
     plain = properties(home / "plain", "security.protocol=SASL_SSL", *trust, "sasl.mechanism=PLAIN", f'{module} username="mirror" password="right";')
     tokens = [f"token.endpoint.url=http://127.0.0.1:{endpoint}/token", "client.credentials.client.id=mirror", "client.credentials.client.secret=right"]

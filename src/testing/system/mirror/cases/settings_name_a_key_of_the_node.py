@@ -1,7 +1,7 @@
-"""With coreline.mirror.allowed.paths, a mirror cannot use the key store of a node, and errors tell nothing about other files.
+"""By default and with coreline.mirror.allowed.paths, a mirror cannot use the key store of a node, and errors tell nothing about other files.
 
 The source requires client certificates. The node's own key is in tls/, and a copy for mirrors in allowed/. A mirror that named the
-node's key before the setting was made must stop. With --control, the setting is not made, and every path works as it did.
+node's key while that was allowed must stop. With --control, the setting is `*`, and every path works.
 """
 
 import shutil
@@ -44,10 +44,17 @@ with old, new:
     old.configure(f"listeners={listeners}", protocols, "ssl.client.auth=required", stores)
     old.begin(), new.begin()
     old.create("orders", [[1]]), old.produce("orders", [0] * 5, 10)
-    expect("by default, any file can be named", *mirror("create", "m", key=own))
+    succeeded, said = mirror("plan", key=own)
+    expect("by default, the node's key is refused", not succeeded and KEY in said, said)
+    trust = new.home / "trust.properties"
+    trust.write_text(f"security.protocol=SSL\nssl.truststore.type=PEM\nssl.truststore.location={tls}/ca.pem\n")
+    said = attempt(BINARY, "mirror", "plan", "--from", old.address(1, 3), "--source-config", trust, "--bootstrap-server", new.address(1)).stderr
+    expect("by default, a trust store can be anywhere", "the request to the source" in said and KEY not in said, said)
+    new.stop(1), new.configure({KEY: "*"}), new.start(1)
+    expect("with *, any file can be named", *mirror("create", "m", key=own))
     expect("the mirror copies", wait_for(lambda: new.readable("orders") == 5, 30))
     new.stop(1), old.produce("orders", [0] * 5, 10)
-    new.configure({KEY: None if CONTROL else allowed}), new.start(1)
+    new.configure({KEY: "*" if CONTROL else allowed}), new.start(1)
     if not CONTROL:
         expect("the status names the setting", wait_for(lambda: KEY in status(), 30), status())
         for entity in ("--entity-default",), ("--entity-name", 1):
