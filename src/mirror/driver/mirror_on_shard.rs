@@ -61,11 +61,11 @@ pub(super) struct Running<H: MirrorHost> {
 }
 
 impl<H: MirrorHost> Running<H> {
-    pub(super) fn start(host: &Rc<H>, memory: &Rc<FetchMemory>, name: &str, link: &Link) -> Result<Rc<Self>, String> {
+    pub(super) fn start(host: &Rc<H>, memory: &Rc<FetchMemory>, name: &str, link: &Link) -> Rc<Self> {
         let this = Rc::new(Self {
             host: Rc::clone(host),
             name: name.to_owned(),
-            source: Source::new(&**host, name, link)?,
+            source: Source::even_if_unusable(&**host, name, link),
             partitions: RefCell::default(),
             fetchers: RefCell::default(),
             memory: Rc::clone(memory),
@@ -88,7 +88,7 @@ impl<H: MirrorHost> Running<H> {
         this.spawn("mirror seals", Box::pin(Rc::clone(&this).keep_sealing()));
         this.spawn("mirror rewinds", Box::pin(Rc::clone(&this).keep_rewinding()));
         this.spawn("mirror health", Box::pin(Rc::clone(&this).keep_reporting()));
-        Ok(this)
+        this
     }
 
     /// Runs a task until the mirror ends.

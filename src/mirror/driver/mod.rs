@@ -70,6 +70,7 @@ pub use messages::{MirrorCall, MirrorReply};
 
 use crate::host::MirrorHost;
 use crate::metrics::MirrorReport;
+use coreline_cluster::controller::mirrors::LinkState;
 use coreline_io::{Clock, TaskGroup, Tasks};
 use coreline_jobs::{Job, Kind};
 use coreline_shards::ShardId;
@@ -136,19 +137,13 @@ impl<H: MirrorHost> Mirrors<H> {
         }
         let mut unusable = Vec::new();
         for (name, link) in &image.mirrors.links {
-            let running = match self.find(name) {
-                Some(running) => running,
-                None => match Running::start(&self.host, &self.memory, name, link) {
-                    Ok(running) => self.adopt(running),
-                    Err(why) => {
-                        tracing::error!(target: "coreline_broker::mirror", mirror = name, "cannot use the settings of the mirror: {why}");
-                        let job = self.host.jobs().track(Kind::Mirror, name.as_str());
-                        job.blocked(why, format!("correct this broker, or run `coreline mirror alter {name}`"));
-                        unusable.push(job);
-                        continue;
-                    }
-                },
-            };
+            let running =
+                self.find(name).unwrap_or_else(|| self.adopt(Running::start(&self.host, &self.memory, name, link)));
+            if let Some(why) = running.source.unusable.as_ref().filter(|_| link.state == LinkState::Active) {
+                let job = self.host.jobs().track(Kind::Mirror, name.as_str());
+                job.blocked(why, format!("correct this broker, or run `coreline mirror alter {name}`"));
+                unusable.push(job);
+            }
             running.follow_image(&image, link).await;
         }
         self.unusable.replace(unusable);

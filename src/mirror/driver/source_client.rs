@@ -11,8 +11,8 @@ use crate::source_response_parsing::{Cluster, Settings, cluster_id_of, read_acls
 use crate::topic_selection::LOCAL_RETENTION;
 use coreline_cluster::controller::commands::SourceSecurity;
 use coreline_cluster::controller::mirrors::{Extras, Link, SourceAccess};
-use coreline_config::Endpoint;
 use coreline_config::resource_type::TOPIC;
+use coreline_config::{BrokerConfig, Endpoint};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::codec::text;
@@ -69,6 +69,8 @@ pub(super) struct Source<H: MirrorHost> {
     is_coreline: Cell<Option<bool>>,
     /// Those of the broker that has last sent metadata. Requests go by the versions of their own connection.
     versions: RefCell<Rc<SourceVersions>>,
+    /// Why this broker cannot use the settings of the link. It has no address then, and every request fails.
+    pub(super) unusable: Option<String>,
 }
 
 fn failed(to: &Endpoint, error: &NoResponse) -> CallError {
@@ -121,26 +123,40 @@ fn check_kerberos(security: &ClientSecurity, allowed: Option<&AllowedPaths>) -> 
     Ok(())
 }
 
+/// Returns the addresses and the security settings of a source, if this node can and may use them.
+fn usable_settings(config: &BrokerConfig, stored: &SourceAccess) -> Result<(Vec<Endpoint>, ClientSecurity), String> {
+    let (bootstrap, mut security) = access::read(&access::decrypt(stored, &config.credential_keys)?)?;
+    let allowed = config.mirror_paths();
+    if let Some(allowed) = &allowed {
+        allowed.limit(&mut security).map_err(|error| error.to_string())?;
+    }
+    check_kerberos(&security, allowed.as_ref())?;
+    Ok((bootstrap, security))
+}
+
 impl<H: MirrorHost> Source<H> {
     pub(super) fn new(host: &H, name: &str, link: &Link) -> Result<Self, String> {
-        let plain = access::decrypt(&link.access, &host.config().credential_keys)?;
-        let ((bootstrap, mut security), allowed) = (access::read(&plain)?, host.config().mirror_paths());
-        if let Some(allowed) = &allowed {
-            allowed.limit(&mut security).map_err(|error| error.to_string())?;
-        }
-        check_kerberos(&security, allowed.as_ref())?;
-        let peers = host.connections(security, format!("coreline-mirror-{name}"));
-        let (access, cluster_id) = (link.access.clone(), link.source_cluster_id.clone());
-        Ok(Self {
-            peers,
-            access,
-            cluster_id,
+        let mut source = Self::even_if_unusable(host, name, link);
+        source.unusable.take().map_or(Ok(source), Err)
+    }
+
+    /// As [`Self::new`]. A forced promotion needs a running mirror, but not its source.
+    pub(super) fn even_if_unusable(host: &H, name: &str, link: &Link) -> Self {
+        let (bootstrap, security, unusable) = match usable_settings(host.config(), &link.access) {
+            Ok((bootstrap, security)) => (bootstrap, security, None),
+            Err(why) => (Vec::new(), ClientSecurity { tls: None, login: None }, Some(why)),
+        };
+        Self {
+            peers: host.connections(security, format!("coreline-mirror-{name}")),
+            access: link.access.clone(),
+            cluster_id: link.source_cluster_id.clone(),
             bootstrap,
             brokers: RefCell::default(),
             turn: Cell::new(0),
             is_coreline: Cell::new(None),
             versions: RefCell::default(),
-        })
+            unusable,
+        }
     }
 
     /// Asks another broker for metadata from now on.
@@ -194,6 +210,9 @@ impl<H: MirrorHost> Source<H> {
 
     /// Tries some brokers in turn. During an upgrade, the next one may have an API that the first one lacks.
     async fn at_any<T>(&self, ask: impl AsyncFn(&Endpoint) -> Result<T, CallError>) -> Result<T, CallError> {
+        if let Some(why) = &self.unusable {
+            return Err(CallError::Failed(why.clone()));
+        }
         let all: Vec<Endpoint> = self.bootstrap.iter().chain(self.brokers.borrow().values()).cloned().collect();
         let mut failure = None;
         for turn in (self.turn.get()..).take(all.len().min(ATTEMPTS_MAX)) {
