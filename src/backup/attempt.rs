@@ -13,6 +13,7 @@ use crate::shard_steps::COPY_WITHIN;
 use crate::transaction_hold::HOLD_MAX;
 use crate::trash;
 use crate::unused_objects::Listing;
+use coreline_cluster::controller::credential_encryption::without_plain_secrets;
 use coreline_cluster::controller::records::encode_image;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_config::tiering::{OBJECT_BYTES, is_enabled};
@@ -339,7 +340,8 @@ impl<R: Runtime> Driver<R> {
             chains.insert(id, chain);
         }
         let shortfall = details.shortfall(&now);
-        (Backup { metadata: encode_image(image).into(), chains, details: Some(details), stable }, shortfall)
+        let metadata = encode_image(&without_plain_secrets(image)).into();
+        (Backup { metadata, chains, details: Some(details), stable }, shortfall)
     }
 
     /// Returns true if new backups are kept.

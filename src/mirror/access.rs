@@ -3,7 +3,7 @@
 use coreline_cluster::controller::mirrors::SourceAccess;
 use coreline_config::Endpoint;
 use coreline_security::SecurityProtocol;
-use coreline_security::keyring::{Keyring, Place};
+use coreline_security::keyring::{KeyId, Keyring, Place};
 use coreline_security::settings::{ClientSecurity, TokenSource};
 
 /// The most bytes in all security settings of a link, which every node keeps in memory.
@@ -16,6 +16,11 @@ const SECURITY_BYTES_MAX: usize = 256 << 10;
 pub(crate) fn decrypt(stored: &SourceAccess, keys: &Keyring) -> Result<SourceAccess, String> {
     let mut access = stored.clone();
     for (key, value) in &mut access.security {
+        if KeyId::of(value.expose()) == Some(KeyId::LEFT_OUT) {
+            return Err("the backup has left out the credentials of the source, because they were not encrypted; set them again \
+                        with --from and --source-config"
+                .to_owned());
+        }
         let plain = keys.decrypt(&Place::of_mirror(&stored.bootstrap, key), value.expose());
         *value = plain.map_err(|error| format!("{key} of the source: {error}"))?;
     }

@@ -36,7 +36,15 @@ const ID_DIGITS: usize = 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct KeyId(pub u64);
 
+/// Returns what a backup has in place of a secret that is not encrypted. Every release takes it for one whose key it lacks.
+pub fn left_out() -> Secret {
+    Secret::new(format!("{MARK}{}:", KeyId::LEFT_OUT))
+}
+
 impl KeyId {
+    /// That of [`left_out`].
+    pub const LEFT_OUT: Self = Self(0);
+
     /// Returns the key with which a stored value is encrypted; `None` for a plain value.
     pub fn of(stored: &[u8]) -> Option<Self> {
         split(stored).map(|(id, _)| id)

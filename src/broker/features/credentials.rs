@@ -32,7 +32,10 @@ const NAMED_MAX: usize = 10;
 
 /// Why the credentials are not as the settings of a node say, and the next step.
 fn trouble(image: &ClusterImage, node: BrokerId, keys: &KeyIds, census: Census) -> Option<(String, String)> {
-    let unreadable = || credentials(image).filter(|one| !one.is_readable(keys));
+    let unreadable = || {
+        credentials(image)
+            .filter(|one| !one.is_readable(keys) && one.key() != Some(coreline_security::keyring::KeyId::LEFT_OUT))
+    };
     if census.unreadable > 0
         && let Some(key) = unreadable().find_map(Credential::key)
     {

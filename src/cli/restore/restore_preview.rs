@@ -148,7 +148,15 @@ impl Survey {
     fn add_credentials(&mut self, Restore { new, .. }: &Restore, config: &BrokerConfig) {
         let unreadable = || credentials(new).filter(|one| !one.is_readable(config.credential_keys.ids()));
         self.to_set_again = unreadable().map(|one| one.to_string()).collect();
-        for key in unreadable().filter_map(Credential::key).collect::<BTreeSet<_>>() {
+        let mut keys: BTreeSet<_> = unreadable().filter_map(Credential::key).collect();
+        if keys.remove(&coreline_security::keyring::KeyId::LEFT_OUT) {
+            self.warnings.push(
+                "the backup has left out credentials of mirrors that were not encrypted. Those mirrors copy nothing until you run \
+                 `coreline mirror alter NAME --from HOST:PORT --source-config FILE`"
+                    .to_owned(),
+            );
+        }
+        for key in keys {
             self.warnings.push(format!(
                 "this node lacks the encryption key {key}. All records are restored, but the credentials to set again do not \
                  work until you set them, or add the key to {KEY} or {OLD_KEYS} on all nodes"

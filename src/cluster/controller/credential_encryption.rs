@@ -22,7 +22,7 @@ use super::security::SecurityChange;
 use bytes::BytesMut;
 use coreline_config::dynamic_stores::is_credential;
 use coreline_formats::ids::BrokerId;
-use coreline_security::keyring::{KeyId, KeyIds, Keyring, Place};
+use coreline_security::keyring::{self, KeyId, KeyIds, Keyring, Place};
 use coreline_security::protocol::ScramHash;
 use coreline_security::scram::ScramCredential;
 use coreline_security::{Mechanism, Secret};
@@ -183,6 +183,35 @@ pub fn credentials(image: &ClusterImage) -> impl Iterator<Item = Credential<'_>>
     links.map(|(name, link)| Credential::Mirror(name, link)).chain(settings).chain(users)
 }
 
+/// Returns the metadata for a backup: without the passwords and private keys that are not encrypted. Whoever can read the bucket
+/// could otherwise log in at the source of a mirror. Hashes stay, because nobody could log in to the restored cluster without them.
+pub fn without_plain_secrets(image: &ClusterImage) -> ClusterImage {
+    let mut kept = image.clone();
+    for credential in credentials(image).filter(|credential| credential.key().is_none()) {
+        match credential {
+            Credential::Mirror(name, link) if link.access.security.keys().any(|key| may_be_secret(key)) => {
+                let mut link = link.clone();
+                link.access.security.values_mut().for_each(|value| *value = keyring::left_out());
+                kept.apply(&Credential::Mirror(name, &link).to_record());
+            }
+            // A restore drops the settings of single brokers anyway.
+            Credential::Setting(broker, key, _) => kept.apply(&MetadataRecord::ConfigChanged {
+                resource: ConfigResource::Broker(Some(broker)),
+                name: key.to_owned(),
+                value: None,
+            }),
+            Credential::Mirror(..) | Credential::Scram(..) => {}
+        }
+    }
+    kept
+}
+
+/// Returns false for the settings of a mirror that are known to hold no secret.
+fn may_be_secret(key: &str) -> bool {
+    let is_public_tls = key.starts_with("ssl.") && !key.ends_with(".password") && !key.ends_with(".key");
+    !is_public_tls && !["security.protocol", "sasl.mechanism"].contains(&key)
+}
+
 /// The numbers of credentials by their state, as one node sees them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Census {
@@ -205,6 +234,8 @@ impl Census {
         for key in credentials(image).map(Credential::key) {
             match key {
                 None => census.plain += 1,
+                // No key would help, and its mirror reports it.
+                Some(KeyId::LEFT_OUT) => {}
                 Some(key) if !keys.all.contains(&key) => census.unreadable += 1,
                 Some(_) if key == active => census.active_key += 1,
                 Some(_) => census.old_key += 1,
@@ -303,6 +334,27 @@ mod tests {
     use crate::controller::records::{decode_records, encode_image};
 
     const HASH: ScramHash = ScramHash::Sha256;
+
+    #[test]
+    fn a_backup_gets_no_plain_secret_of_a_mirror() {
+        let table = [
+            ("ssl.truststore.location", true),
+            ("sasl.jaas.config", false),
+            ("ssl.keystore.key", false),
+            ("ssl.key.password", false),
+            ("sasl.oauthbearer.client.credentials.client.secret", false),
+        ];
+        for (key, is_kept) in table {
+            let security = [(key.to_owned(), Secret::new("hush"))].into();
+            let link = Link { access: SourceAccess { bootstrap: "old:9092".to_owned(), security }, ..Link::default() };
+            let mut image = ClusterImage::default();
+            image.apply(&Credential::Mirror("m", &link).to_record());
+            let kept = without_plain_secrets(&image);
+            let expected = if is_kept { Secret::new("hush") } else { keyring::left_out() };
+            assert_eq!(kept.mirrors.links["m"].access.security[key], expected, "{key}");
+            assert_eq!(Census::of(&kept, &KeyIds::default()).unreadable, 0);
+        }
+    }
 
     fn password() -> ScramCredential {
         ScramCredential {
