@@ -86,7 +86,11 @@ impl<H: MirrorHost> Running<H> {
                 host.rewind(id, leader_epoch, Offset(to)).await?;
                 None
             }
-            Next::Finish => None,
+            Next::Finish => {
+                // The segment may have more than the log, and nothing looks at it after this step.
+                host.rewind(id, leader_epoch, ends.log_end).await?;
+                None
+            }
         };
         Ok(Some(RewindStep { partition: id, leader_epoch, copy }))
     }

@@ -67,7 +67,17 @@ impl<R: Runtime> Replicas<R> {
             let _turn = this.turns.turn(id).await;
             this.surplus(&partition, to).await?;
             let diverged = Diverged { epoch: leader_epoch, end: to };
-            this.truncate_diverged(&partition, leader_epoch, diverged, check_leads_mirrored).await
+            this.truncate_diverged(&partition, leader_epoch, diverged, check_leads_mirrored).await?;
+            // A crash would bring back the rejected batches that a full disk has left behind the end of the log.
+            let has_rejected = || partition.with(|log| log.files.has_surplus()) == Some(true);
+            let flushed = if has_rejected() { this.loader.flush_partition(&partition).await } else { Ok(()) };
+            if has_rejected() {
+                let cause = flushed.err().map(|error| format!(": {error}")).unwrap_or_default();
+                let message =
+                    format!("rejected batches cannot be removed from the newest segment{cause}; free some space");
+                return Err(ReadError::new(ErrorCode::KafkaStorageError, message));
+            }
+            Ok(())
         };
         self.rt.spawn(TaskGroup::Replication, "rewind a log", truncating).await
     }

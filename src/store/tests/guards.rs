@@ -400,3 +400,31 @@ fn what_a_full_disk_left_does_not_get_a_later_epoch() {
         assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(9), LeaderEpoch(1))));
     });
 }
+
+/// The mirror would continue after the refused batches, which its source never had.
+#[test]
+fn a_rewind_waits_until_what_a_full_disk_left_is_removed() {
+    let (world, node) = world(1);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = open_as(&node, &fatals, Role::Alone, 1).await;
+        store.append(id(0), block(0), LOCAL).await.expect("acked");
+        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        store.loader.flush_partition(&partition).await.expect("flushed");
+        node.disk_faults(|f| f.no_room_for_metadata(".log"));
+        let refused: Vec<_> = (10..18).map(|n| store.append(id(0), block(n), LOCAL)).collect();
+        for append in refused {
+            append.await.expect_err("the disk is full");
+        }
+        store.assign(replica(Role::Alone, 2, LogConfig { is_mirrored: true, ..small_config() }));
+        store.log(id(0)).rewind(LeaderEpoch(2), Offset(1)).await.expect_err("the disk is still full");
+        node.disk_faults(|f| f.clear());
+        store.log(id(0)).rewind(LeaderEpoch(2), Offset(1)).await.expect("rewound");
+    });
+    restart(&node);
+    remove_states(&node);
+    world.block_on(async {
+        let store = open_as(&node, &fatals, Role::Follower, 3).await;
+        assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(1), LeaderEpoch(1))));
+    });
+}
