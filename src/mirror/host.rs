@@ -31,6 +31,9 @@ pub trait MirrorHost: LogHost {
     /// Returns true while a partition moves to another shard. Nothing may be written to it then.
     fn is_moving(&self, id: PartitionId) -> bool;
 
+    /// Returns false while a new leader does not know how far consumers could read before its epoch.
+    fn is_end_known(&self, id: PartitionId) -> bool;
+
     /// Begins to load a log.
     fn start_load(&self, id: PartitionId);
 

@@ -94,6 +94,11 @@ impl<R: Runtime> MirrorHost for ShardHost<R> {
         self.shard.gate.is_closed(id)
     }
 
+    fn is_end_known(&self, id: PartitionId) -> bool {
+        let log = self.shard.store.log(id);
+        log.end_offsets().and_then(|ends| log.local_outlook(ends.log_end)).is_some_and(|outlook| outlook.is_end_known)
+    }
+
     fn start_load(&self, id: PartitionId) {
         self.shard.store.log(id).start_load();
     }

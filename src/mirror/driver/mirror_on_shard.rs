@@ -185,7 +185,8 @@ impl<H: MirrorHost> Running<H> {
             if ends.is_none() {
                 host.start_load(partition.id);
             }
-            let mut row = partition.row(ends, now);
+            // A promotion records these ends, and group offsets are capped at them.
+            let mut row = partition.row(ends.filter(|_| host.is_end_known(partition.id)), now);
             if row.state == partition_state::FETCHING && self.awaits_comparison(&partition) {
                 // A promotion waits for that.
                 partition_state::CONNECTING.clone_into(&mut row.state);

@@ -189,7 +189,7 @@ impl Partition {
         }
     }
 
-    /// `ends` is `None` if the log is not loaded.
+    /// `ends` is `None` if the log is not loaded, or its high watermark is not known yet.
     pub(super) fn row(&self, ends: Option<EndOffsets>, now: Monotonic) -> PartitionRow {
         let (source, age) = (self.source.get(), now.since_start().saturating_sub(self.lag.get().complete_at()));
         let is_current = age < CONFIRMED_FOR && self.confirmed_end().is_some_and(|end| end >= source.end);

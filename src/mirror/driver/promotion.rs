@@ -354,7 +354,7 @@ impl<H: MirrorHost> Promotion<'_, H> {
         Ok(is_shared.then(|| topics.keys().map(ToString::to_string).collect()))
     }
 
-    /// Returns the ends here, once all partitions have a leader.
+    /// Returns the ends here, once all partitions have a leader that knows its high watermark.
     async fn give_up_source(&mut self) -> Result<Ends, CommandError> {
         if let Some(moving) = self.with_groups().filter(|moving| !moving.waiting.is_empty()) {
             let around = self.mirrors.survey_without_source(&self.request.name, moving, true).await?;
@@ -378,7 +378,14 @@ impl<H: MirrorHost> Promotion<'_, H> {
                     .map(|row| (row.name.as_str().into(), row.partitions.iter().map(|p| p.end).collect()))
                     .collect());
             };
-            self.wait(&format!("a partition of {} has no leader", offline.name), "Nothing was changed.").await?;
+            self.wait(
+                &format!(
+                    "a partition of {} has no leader, or its in-sync replicas have not caught up with a new one",
+                    offline.name
+                ),
+                "Nothing was changed.",
+            )
+            .await?;
         }
     }
 
