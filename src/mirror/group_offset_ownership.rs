@@ -9,6 +9,7 @@
 
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::{LinkState, MirroredTopic, TopicState};
+use coreline_formats::protocol::mirror::{PartitionRow, partition_state};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use uuid::Uuid;
@@ -139,11 +140,31 @@ impl Offsets {
     }
 }
 
+/// Returns true if a partition that ended at `end_before` has been found to continue the log of its source since. Its state alone
+/// does not tell, because a throttled mirror may not have fetched for a long time.
+pub(crate) fn is_compared_since(row: &PartitionRow, end_before: i64) -> bool {
+    row.state == partition_state::FETCHING && (row.lag_ms == 0 || row.end > end_before)
+}
+
 #[cfg(test)]
 mod tests {
     use super::Owner::{Here, Source, SourceIfKnown, Unknown};
     use super::Step::{Commit, Delete};
     use super::*;
+
+    #[test]
+    fn only_a_recent_fetch_shows_that_a_partition_is_still_that_of_its_source() {
+        let table = [
+            ("fetching", 0, 9, true),
+            ("fetching", 5000, 10, true),
+            ("fetching", 5000, 9, false),
+            ("connecting", 5000, 10, false),
+        ];
+        for (state, lag_ms, end, expected) in table {
+            let row = PartitionRow { state: state.to_owned(), lag_ms, end, ..PartitionRow::default() };
+            assert_eq!(is_compared_since(&row, 9), expected, "{row:?}");
+        }
+    }
 
     #[test]
     fn offsets_follow_their_owner_and_stay_within_the_log() {

@@ -8,19 +8,25 @@ use super::offsets_state::{Group, Offsets};
 use super::source_client::Listing;
 use super::source_error::{SourceError, check};
 use crate::first_few;
-use crate::group_offset_ownership::Owner;
+use crate::group_offset_ownership::{Owner, is_compared_since};
 use crate::host::MirrorHost;
 use coreline_cluster::controller::image::TopicImage;
 use coreline_cluster::controller::mirrors::TopicState;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::mirror::partition_state;
+use coreline_io::Clock;
 use coreline_security::acl_binding::ResourceKind;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The beginning of the note about partitions for which the source does not tell where a share group has begun.
 pub(super) const NO_START: &str = "The source has no start offset for share group";
+
+/// How long the offsets of a group wait for a comparison, which a fetch of a throttled mirror makes due, and which takes a second.
+const COMPARED_WITHIN: Duration = Duration::from_secs(3);
+const COMPARISON_POLL: Duration = Duration::from_millis(250);
 
 /// What the source tells of a group.
 struct AtSource {
@@ -161,17 +167,47 @@ impl<H: MirrorHost> Mirrors<H> {
         for (id, end) in &plan.passed_ends {
             self.check_is_beyond_source(pass.running, *id, *end).await?;
         }
-        let (mut gone, without_id) = self.gone_at_source(pass.running, broker, &plan.lowered, &pass.ends).await?;
+        let (mut gone, mut without_id) = self.gone_at_source(pass.running, broker, &plan.lowered, &pass.ends).await?;
         self.check_are_compared(pass.running, &without_id).await?;
         let doubtful = &plan.doubtful - &plan.lowered;
         match self.gone_at_source(pass.running, broker, &doubtful, &pass.ends).await {
-            // Those without an id do not wait for their comparison: in a slow mirror, one is nearly always pending.
-            Ok((more, _)) => gone.extend(more),
+            Ok((more, more_without_id)) => {
+                gone.extend(more);
+                without_id.extend(more_without_id);
+            }
             // The fetchers report a partition that is offline at the source. It must not hold up the group's other topics.
             Err(_) if !pass.is_final => gone.extend(doubtful),
             Err(why) => return Err(why),
         }
+        without_id.retain(|topic| pass.unconfirmed.contains(topic));
+        let changed = plan.changes.iter().map(|(id, _)| *id).filter(|id| !plan.renewed.contains(id));
+        let late = self.await_comparison(pass, changed.filter(|id| without_id.contains(&id.topic)).collect()).await;
+        if let Some(id) = late.first().filter(|_| pass.is_final) {
+            return Err(format!("{} has not been compared with the source yet", self.host.image().partition_name(*id)));
+        }
+        gone.extend(late.iter().map(|id| id.topic));
         Ok(gone)
+    }
+
+    /// Gives the fetchers some time to show that partitions without a topic id are still those of the source. Returns the others.
+    /// A topic that was created again can outgrow its copy, whose records its offsets would then skip.
+    async fn await_comparison(
+        self: &Rc<Self>,
+        pass: &Pass<'_, H>,
+        mut ids: BTreeSet<PartitionId>,
+    ) -> BTreeSet<PartitionId> {
+        let runtime = self.host.runtime();
+        let until = runtime.now().plus(COMPARED_WITHIN);
+        while !ids.is_empty() && runtime.now() < until {
+            runtime.sleep(COMPARISON_POLL).await;
+            for (topic, row) in self.progress_of_cluster(&pass.running.name).await.partitions {
+                let id = PartitionId { topic: TopicId(topic), index: PartitionIndex(row.index) };
+                if is_compared_since(&row, pass.ends.get(&id).copied().unwrap_or(i64::MAX)) {
+                    ids.remove(&id);
+                }
+            }
+        }
+        ids
     }
 
     /// Returns where a share group begins in the partitions that the source lists without a start offset. Kafka stores none

@@ -226,7 +226,10 @@ impl<H: MirrorHost> Mirrors<H> {
         if !groups.is_empty() {
             pass.handover = self.handover(&running.name, &running.source).await?;
             let rows = self.progress_of_cluster(&running.name).await.partitions;
-            let unconfirmed = rows.iter().filter(|(_, row)| row.state != partition_state::FETCHING);
+            let lacks_id = |id| image.mirrors.topic(TopicId(id)).is_some_and(|topic| topic.source_id.is_nil());
+            let unconfirmed = rows
+                .iter()
+                .filter(|(id, row)| row.state != partition_state::FETCHING || row.lag_ms > 0 && lacks_id(*id));
             pass.unconfirmed.extend(unconfirmed.map(|(topic, _)| TopicId(*topic)));
             let rows = rows.into_iter().filter(|(_, row)| row.end >= 0);
             let id = |topic, index| PartitionId { topic: TopicId(topic), index: PartitionIndex(index) };

@@ -26,7 +26,7 @@ pub(super) struct Pass<'a, H: MirrorHost> {
     pub(super) source: SourceGroups,
     /// The high watermarks here.
     pub(super) ends: Offsets,
-    /// The topics with a partition that no fetcher has confirmed. The source may have another topic under the name.
+    /// The topics with a partition that no fetcher has just confirmed. The source may have another topic under the name.
     pub(super) unconfirmed: BTreeSet<TopicId>,
     pub(super) is_final: bool,
     /// Limits a final pass to an application.
