@@ -91,9 +91,9 @@ pub(crate) enum Finding {
     Ours,
     /// The mirror may not describe it.
     Forbidden,
-    /// A share group that would not work here as it does at the source.
+    /// A group that would not work here as it does at the source.
     Unfit,
-    /// A group without offsets in the topics of the mirror.
+    /// A group that reads only other topics than those of the mirror.
     Unrelated,
 }
 
@@ -148,6 +148,8 @@ pub(crate) struct States<'a> {
     image: &'a ClusterImage,
     /// The link that asks, and then all links of its source.
     links: Vec<(&'a Link, Selection)>,
+    /// The position of each existing link in `links`.
+    positions: BTreeMap<&'a str, usize>,
     moved: Moved<'a>,
     promotions: WholePromotions<'a>,
     /// The topics that its links have created, and those of them that have lost their source.
@@ -160,7 +162,9 @@ impl<'a> States<'a> {
     pub(crate) fn new(image: &'a ClusterImage, link: &'a Link) -> Result<Self, String> {
         let (source, mut links, mut copies) =
             (&link.source_cluster_id, vec![(link, Selection::of(link)?)], BTreeMap::new());
+        let mut positions = BTreeMap::new();
         for (name, other) in image.mirrors.links.iter().filter(|(_, other)| other.source_cluster_id == *source) {
+            positions.insert(name.as_str(), links.len());
             links.push((&**other, Selection::of(other)?));
             let topics = image.mirrors.topics_of(name);
             copies.extend(topics.filter_map(|(id, topic)| Some((&*image.topic_by_id(id)?.name, &**topic))));
@@ -168,7 +172,7 @@ impl<'a> States<'a> {
         let stopped = copies.iter().filter(|(_, copy)| matches!(copy.state, TopicState::Stopped(_)));
         let stopped = stopped.map(|(name, _)| *name).collect();
         let (moved, promotions) = (image.mirrors.moved(source), WholePromotions::of(image, source, &BTreeSet::new()));
-        Ok(Self { image, links, moved, promotions, copies, stopped })
+        Ok(Self { image, links, positions, moved, promotions, copies, stopped })
     }
 
     /// Counts the copies as stopped whose topics a listing lacks. The metadata records that only after several listings.
@@ -240,6 +244,24 @@ impl<'a> States<'a> {
                 }
             }
         }
+    }
+
+    /// Says why the offsets of a group in one of these topics are not copied: the link that mirrors it leaves the group out.
+    pub(crate) fn left_out<'t>(&self, group: &str, mut topics: impl Iterator<Item = &'t str>) -> Option<String> {
+        topics.find_map(|topic| {
+            let copy = self.copies.get(topic).filter(|copy| copy.state == TopicState::Mirroring)?;
+            let (link, selection) = &self.links[*self.positions.get(copy.link.as_str())?];
+            (!link.extras.groups || !selection.has_group(group))
+                .then(|| format!("{group} (mirror {} copies {topic} without it)", copy.link))
+        })
+    }
+
+    /// Returns the names of the running links that select a group.
+    pub(crate) fn selecting(&self, group: &str) -> impl Iterator<Item = &'a str> {
+        self.positions.iter().filter_map(move |(name, at)| {
+            let (link, selection) = &self.links[*at];
+            (link.state == LinkState::Active && link.extras.groups && selection.has_group(group)).then_some(*name)
+        })
     }
 
     /// Returns the ACLs that this cluster is to have of those that were `seen` at the source. A denial that the source has

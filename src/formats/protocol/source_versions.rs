@@ -66,6 +66,11 @@ impl SourceVersions {
         Ok(Self(used.map(|api| (api.api_key, api.min_version..=api.max_version)).collect()))
     }
 
+    /// Returns true if the broker has a version of an API, even one that a mirror cannot use.
+    pub fn offers(&self, api: ApiKey, version: i16) -> bool {
+        self.0.get(&(api as i16)).is_some_and(|offered| offered.contains(&version))
+    }
+
     /// Returns the highest version of an API that both sides have.
     ///
     /// # Errors

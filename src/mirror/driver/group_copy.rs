@@ -4,7 +4,7 @@ use super::Mirrors;
 use super::group_plan::{Here, Pass, Plan, Sides, There, has_stayed, with_owners};
 use super::group_remarks::Remark;
 use super::mirror_on_shard::Running;
-use super::offsets_state::{Group, Offsets};
+use super::offsets_state::{Group, Offsets, Reads};
 use super::source_client::Listing;
 use super::source_error::{SourceError, check};
 use crate::first_few;
@@ -33,6 +33,7 @@ struct AtSource {
     offsets: There,
     /// The partitions that it lists for a share group without a start offset.
     unstarted: BTreeSet<PartitionId>,
+    reads: Reads,
     coordinator: i32,
 }
 
@@ -53,6 +54,10 @@ impl<H: MirrorHost> Mirrors<H> {
                 .then_some(Remark::OnlyHere));
         }
         let (mut found, image) = (self.read_source(pass, group, &here).await?, self.host.image());
+        let is_used_here =
+            local.has_had_members || !group.is_share && local.offsets.values().any(|(_, is_copy)| !is_copy);
+        let reads = if is_used_here && found.reads == Reads::Related { Reads::UsedHere } else { found.reads.clone() };
+        running.offsets.reads.borrow_mut().insert(group.clone(), reads);
         let has_moved = image.mirrors.links.get(&running.name).is_some_and(|link| {
             pass.is_listed(group) && image.mirrors.moved(&link.source_cluster_id).has(ResourceKind::Group, &group.id)
         });
@@ -117,13 +122,15 @@ impl<H: MirrorHost> Mirrors<H> {
         let copies = here.iter().filter(|(_, (_, owner))| *owner != Owner::Here).filter_map(|(id, _)| key(id));
         source.add_unlisted(group, coordinator, copies.collect(), &mut all).await?;
         let (image, mut offsets, mut unstarted) = (self.host.image(), There::new(), BTreeSet::new());
-        let is_promoted = |name: &str| {
+        let is_of_link = |name: &str| {
             let mirrored = image.topic(name).and_then(|topic| image.mirrors.topic(topic.id));
-            mirrored.is_some_and(|it| it.link == pass.running.name && it.state == TopicState::Promoted)
+            mirrored.is_some_and(|it| it.link == pass.running.name && !matches!(it.state, TopicState::Stopped(_)))
         };
-        let left_behind = &pass.running.offsets.left_behind;
-        left_behind.borrow_mut().remove(group);
-        left_behind.borrow_mut().extend(all.iter().any(|found| is_promoted(&found.topic)).then(|| group.clone()));
+        let reads = match pass.states.left_out(&group.id, all.iter().map(|found| found.topic.as_str())) {
+            Some(why) => Reads::Uncopied(why),
+            None if all.is_empty() || all.iter().any(|found| is_of_link(&found.topic)) => Reads::Related,
+            None => Reads::Unrelated,
+        };
         for found in all {
             let topic = image.topic(&found.topic).filter(|topic| pass.copies(&image, group, topic.id));
             // The source may have added a partition to a topic that is promoted here.
@@ -136,7 +143,7 @@ impl<H: MirrorHost> Mirrors<H> {
             unstarted.extend((group.is_share && found.offset < 0).then_some(id));
             offsets.extend((found.offset >= 0).then_some((id, (found.offset, found.metadata))));
         }
-        Ok(AtSource { offsets, unstarted, coordinator })
+        Ok(AtSource { offsets, unstarted, reads, coordinator })
     }
 
     /// Gives a share group a start offset in each partition of its topics. Where the source has none, it keeps those of `kept`.
@@ -145,7 +152,7 @@ impl<H: MirrorHost> Mirrors<H> {
         pass: &Pass<'_, H>,
         group: &Group,
         kept: Option<&Here>,
-        AtSource { offsets, unstarted, coordinator }: &mut AtSource,
+        AtSource { offsets, unstarted, coordinator, .. }: &mut AtSource,
     ) -> Result<(), String> {
         let mut starts = Offsets::from_iter(unstarted.iter().filter_map(|id| Some((*id, kept?.get(id)?.0))));
         unstarted.retain(|id| !starts.contains_key(id));

@@ -6,7 +6,7 @@ use super::group_remarks::{Remark, Remarks};
 use super::group_settings::GroupSettings;
 use super::messages::{MirrorCall, MirrorReply};
 use super::mirror_on_shard::Running;
-use super::offsets_state::{Group, Offsets};
+use super::offsets_state::{Group, Offsets, Reads};
 use super::source_error::SourceError;
 use super::stuck_partitions::see_describe;
 use super::topic_and_settings_sync::{FULL_ROUND_EVERY, INTERVAL};
@@ -185,7 +185,7 @@ impl<H: MirrorHost> Mirrors<H> {
                 Ok(local) => {
                     groups.extend(local);
                     running.offsets.seen.borrow_mut().retain(|group, _| groups.contains(group));
-                    running.offsets.left_behind.borrow_mut().retain(|group| source.listed.contains_key(group));
+                    running.offsets.reads.borrow_mut().retain(|group, _| source.listed.contains_key(group));
                 }
                 Err(why) => failure = Some(why.into()),
             }
@@ -216,6 +216,7 @@ impl<H: MirrorHost> Mirrors<H> {
         let mut pass = Pass {
             running,
             source,
+            states: &states,
             ends: Offsets::new(),
             unconfirmed: BTreeSet::new(),
             is_final,
@@ -237,7 +238,16 @@ impl<H: MirrorHost> Mirrors<H> {
         }
         let failure = self.copy_groups((&pass, &link), &groups, &mut remarks).await.err().or(failure);
         if only.is_none() {
-            let of = |group: &Group| (Item::Group(group.id.to_string()), running.offsets.finding(group));
+            // Only a link that selects a group reads it. The same broker coordinates the group for all links.
+            let finding = |group: &Group| {
+                if selection.has_group(&group.id) {
+                    return running.offsets.finding(group);
+                }
+                let mut found =
+                    states.selecting(&group.id).filter_map(|name| Some(self.find(name)?.offsets.finding(group)));
+                found.find(|finding| *finding != Finding::Unrelated).unwrap_or(Finding::Unrelated)
+            };
+            let of = |group: &Group| (Item::Group(group.id.to_string()), finding(group));
             let mut found = BTreeMap::from_iter(listed.iter().map(of));
             for (remark, finding) in [
                 (Remark::OwnedHere, Finding::Ours),
@@ -247,8 +257,14 @@ impl<H: MirrorHost> Mirrors<H> {
                 found.extend(remarks.get(&remark).into_iter().flatten().map(|id| (Item::Group(id.clone()), finding)));
             }
             running.offsets.groups.replace(found);
-            let lasting =
-                [Remark::OwnedHere, Remark::MovedButActive, Remark::Forbidden, Remark::NoSettings, Remark::Unfit];
+            let lasting = [
+                Remark::OwnedHere,
+                Remark::MovedButActive,
+                Remark::Forbidden,
+                Remark::NoSettings,
+                Remark::Unfit,
+                Remark::Uncopied,
+            ];
             running
                 .offsets
                 .notes
@@ -283,8 +299,14 @@ impl<H: MirrorHost> Mirrors<H> {
         let (mut failure, mut idle, mut following) = (None, BTreeSet::new(), BTreeSet::new());
         for (group, (result, is_idle)) in groups.iter().zip(results) {
             idle.extend(is_idle.then(|| group.clone()));
-            if matches!(result, Ok(None | Some(Remark::ActiveThere | Remark::Repeats))) && !seen(group).is_empty() {
-                following.insert(group);
+            if matches!(result, Ok(None | Some(Remark::ActiveThere | Remark::Repeats))) {
+                let reads = state.reads.borrow().get(group).cloned();
+                if !seen(group).is_empty() || reads == Some(Reads::Related) || pass.is_listed(group) {
+                    following.insert(group);
+                }
+                if let Some(Reads::Uncopied(why)) = reads.filter(|_| only.is_none()) {
+                    remarks.entry(Remark::Uncopied).or_default().push(why);
+                }
             }
             let remark = match result {
                 Ok(Some(Remark::InUseHere | Remark::OwnedHere))
@@ -329,7 +351,14 @@ impl<H: MirrorHost> Mirrors<H> {
             pass.is_final || group.is_share || is_full && !state.without_settings.borrow().contains(*group)
         };
         let due = Vec::from_iter(following.iter().copied().filter(is_due));
-        let all = self.read_group_settings((link, &pass.running.source), &due).await?;
+        let mut all = self.read_group_settings((link, &pass.running.source), &due).await?;
+        // Without copied offsets, only its id ties it to the group here, whose settings an operator may have prepared.
+        let has_copies = |group: &Group| state.seen.borrow().get(group).is_some_and(|seen| !seen.is_empty());
+        for it in all.iter_mut().filter(|it| !has_copies(it.group)) {
+            if let Some((wanted, here)) = it.supported.as_mut().zip(image.group_configs.get(&it.group.id)) {
+                here.iter().for_each(|(key, value)| _ = wanted.entry(key.clone()).or_insert_with(|| value.clone()));
+            }
+        }
         self.copy_group_settings(&all).await?;
         let mut flaws = state.flaws.borrow_mut();
         for GroupSettings { group, supported, flaw } in all {

@@ -7,6 +7,7 @@ use super::source_groups::SourceGroups;
 use crate::group_offset_ownership::{self as rules, Handover, Owner, Step};
 use crate::host::MirrorHost;
 use crate::options::LastCopy;
+use crate::states::States;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::{MirroredTopic, TopicState};
 use coreline_coordinators::groups::copied_offsets::Changes;
@@ -24,6 +25,7 @@ pub(super) type There = BTreeMap<PartitionId, (i64, String)>;
 pub(super) struct Pass<'a, H: MirrorHost> {
     pub(super) running: &'a Running<H>,
     pub(super) source: SourceGroups,
+    pub(super) states: &'a States<'a>,
     /// The high watermarks here.
     pub(super) ends: Offsets,
     /// The topics with a partition that no fetcher has just confirmed. The source may have another topic under the name.

@@ -9,6 +9,9 @@ pub(super) const USED_HERE: &str = "These groups are or were in use in this clus
 /// The beginning of the note about share groups that are [undecided](states::UNDECIDED) because of their settings.
 pub(super) const UNFIT: &str = "Undecided: these share groups would not work here as they do at the source";
 
+/// The same for other groups.
+pub(super) const NO_SETTINGS: &str = "Undecided: the settings of these groups do not all apply here";
+
 /// What an operator should know about a group.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Remark {
@@ -24,6 +27,7 @@ pub(super) enum Remark {
     DeletedThere,
     NoSettings,
     Unfit,
+    Uncopied,
 }
 
 impl Remark {
@@ -38,10 +42,17 @@ impl Remark {
             Self::Repeats => "These share groups continue at their start offsets, and may repeat records beyond them",
             Self::UsedHere => USED_HERE,
             Self::Forbidden => return states::undecided(states::Kind::Group, groups),
-            Self::NoSettings => "The settings of these groups do not all apply here",
-            Self::Unfit => {
-                let groups = first_few(groups, ", ");
-                return format!("{UNFIT}: {groups}; correct that, or add them to the pattern of --exclude-groups");
+            Self::NoSettings | Self::Unfit => {
+                let (text, groups) = (if self == Self::Unfit { UNFIT } else { NO_SETTINGS }, first_few(groups, ", "));
+                return format!("{text}: {groups}; correct that, or add them to the pattern of --exclude-groups");
+            }
+            Self::Uncopied => {
+                return format!(
+                    "{}: the offsets of these groups are not all copied: {}; select them in that mirror, or add them to the \
+                     pattern of --exclude-groups in this one",
+                    states::UNDECIDED,
+                    first_few(groups, ", ")
+                );
             }
             Self::MovedButActive => "These groups have moved here, but have members at the source; stop those",
             Self::DeletedThere => {

@@ -14,7 +14,6 @@ use coreline_cluster::settings::dynamic_values;
 use coreline_config::resource_type::GROUP;
 use coreline_config::share_keys::{DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_ENABLE, DEAD_LETTER_PREFIX, DEAD_LETTER_TOPIC};
 use coreline_config::{AlterOperation, Scope, alter, validate_group};
-use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::codec::text;
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -43,8 +42,7 @@ impl<H: MirrorHost> Mirrors<H> {
         groups: &[&'g Group],
     ) -> Result<Vec<GroupSettings<'g>>, String> {
         let mut all = Vec::new();
-        // Older brokers log an error for this kind of resource.
-        if source.lacks(ApiKey::ShareGroupDescribe).or(source.lacks(ApiKey::DescribeConfigs)).is_some() {
+        if !source.has_group_settings() {
             return Ok(all);
         }
         for some in groups.chunks(TOPICS_AT_ONCE) {

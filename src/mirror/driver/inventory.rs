@@ -1,7 +1,7 @@
 //! Finds what a source has, for the [states](crate::states) that `plan` and `describe` print.
 
 use super::Mirrors;
-use super::group_remarks::Remark;
+use super::group_remarks::{Remark, Remarks};
 use super::offsets_state::Group;
 use super::source_client::Source;
 use super::source_survey::Wanted;
@@ -64,11 +64,11 @@ impl<H: MirrorHost> Mirrors<H> {
     ) -> Result<Vec<String>, String> {
         let mut left = Leftovers { seen: self.seen_topics(link, (source, cluster)).await?, ..Leftovers::default() };
         let _ = self.read_rights(("", link), source, cluster, &mut left).await;
-        let mut unfit = None;
+        let mut unfit = Vec::new();
         if link.extras.groups
             && let Ok((around, groups)) = source.survey(cluster, Wanted { named: &BTreeSet::new(), others: true }).await
         {
-            unfit = self.find_unfit((link, source), &around, groups.listed.keys()).await.ok().flatten();
+            unfit = self.find_unfit((link, source), &around, groups.listed.keys()).await.unwrap_or_default();
             let is_forbidden = |why: &String| why.contains(ErrorCode::GroupAuthorizationFailed.name());
             let forbidden =
                 around.groups.into_iter().filter(|(_, facts)| facts.failure.as_ref().is_some_and(is_forbidden));
@@ -78,25 +78,36 @@ impl<H: MirrorHost> Mirrors<H> {
         Ok(States::new(&image, link)?.undecided(&left.seen).into_iter().chain(unfit).collect())
     }
 
-    /// Names the share groups that read the topics of a link, and would not work here as they do at the source.
+    /// Names the groups of a link that would lack offsets here, or not work with their settings.
     async fn find_unfit(
         &self,
         (link, source): (&Link, &Source<H>),
         around: &Surroundings,
         listed: impl Iterator<Item = &Group>,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<Vec<String>, String> {
         let (image, selection) = (self.host.image(), Selection::of(link)?);
-        let states = States::new(&image, link)?;
+        let (states, mut remarks, mut groups) = (States::new(&image, link)?, Remarks::new(), Vec::new());
         let follows = |group: &&Group| {
-            let topics = around.groups.get(&*group.id).into_iter().flat_map(|facts| facts.offsets.keys());
             selection.has_group(&group.id)
-                && { topics }.any(|topic| selection.has_topic(topic))
                 && states.of(&Item::Group(group.id.to_string()), Finding::Nothing) == State::Following
         };
-        let groups = Vec::from_iter(listed.filter(|group| group.is_share).filter(follows));
-        let all = self.read_group_settings((link, source), &groups).await?.into_iter();
-        let flaws = Vec::from_iter(all.filter_map(|it| Some(format!("{} ({})", it.group.id, it.flaw?))));
-        Ok((!flaws.is_empty()).then(|| Remark::Unfit.about(&flaws)))
+        for group in listed.filter(follows) {
+            let Some(facts) = around.groups.get(&*group.id) else { continue };
+            if let Some(why) = states.left_out(&group.id, facts.offsets.keys().map(String::as_str)) {
+                remarks.entry(Remark::Uncopied).or_default().push(why);
+            }
+            let reads_nothing = facts.offsets.is_empty() && facts.failure.is_none();
+            if reads_nothing || facts.offsets.keys().any(|topic| selection.has_topic(topic)) {
+                groups.push(group);
+            }
+        }
+        for it in self.read_group_settings((link, source), &groups).await? {
+            if let Some(flaw) = it.flaw {
+                let remark = if it.group.is_share { Remark::Unfit } else { Remark::NoSettings };
+                remarks.entry(remark).or_default().push(format!("{} ({flaw})", it.group.id));
+            }
+        }
+        Ok(remarks.iter().map(|(remark, groups)| remark.about(groups)).collect())
     }
 
     /// Responds with the groups that this broker coordinates. One broker of the cluster adds all other items.

@@ -31,6 +31,19 @@ impl Group {
 /// An offset for each partition.
 pub(super) type Offsets = BTreeMap<PartitionId, i64>;
 
+/// What a group of the source reads, as seen from one link.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Reads {
+    /// A topic of the link, which may be promoted, or nothing yet.
+    Related,
+    /// The same, but a group with its id has been used here.
+    UsedHere,
+    /// Only other topics.
+    Unrelated,
+    /// A topic whose mirror leaves the group out, in words.
+    Uncopied(String),
+}
+
 /// What the last shard keeps between passes.
 #[derive(Default)]
 pub(super) struct OffsetsState {
@@ -39,8 +52,8 @@ pub(super) struct OffsetsState {
     turns: RefCell<BTreeMap<Arc<str>, Rc<Semaphore>>>,
     /// The offsets of each group at the source, as last seen.
     pub(super) seen: RefCell<BTreeMap<Group, Offsets>>,
-    /// The groups that have offsets at the source in topics that are promoted here. Only their move copies those.
-    pub(super) left_behind: RefCell<BTreeSet<Group>>,
+    /// What each group of the source reads.
+    pub(super) reads: RefCell<BTreeMap<Group, Reads>>,
     /// When each topic in `seen` began to be mirrored.
     since_ms: RefCell<BTreeMap<TopicId, i64>>,
     /// Names the groups that do not follow the source, as of the last pass.
@@ -69,14 +82,13 @@ impl OffsetsState {
 
     /// Returns what the offsets and the settings of a group have shown so far.
     pub(super) fn finding(&self, group: &Group) -> Finding {
-        if group.is_share && self.flaws.borrow().contains_key(group) {
-            Finding::Unfit
-        } else if self.seen.borrow().get(group).is_some_and(Offsets::is_empty)
-            && !self.left_behind.borrow().contains(group)
-        {
-            Finding::Unrelated
-        } else {
-            Finding::Nothing
+        let has_no_copy = self.seen.borrow().get(group).is_some_and(Offsets::is_empty);
+        match self.reads.borrow().get(group) {
+            _ if self.flaws.borrow().contains_key(group) => Finding::Unfit,
+            Some(Reads::Uncopied(_)) => Finding::Unfit,
+            Some(Reads::Unrelated) if has_no_copy => Finding::Unrelated,
+            Some(Reads::UsedHere) if has_no_copy => Finding::Ours,
+            _ => Finding::Nothing,
         }
     }
 

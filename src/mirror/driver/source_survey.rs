@@ -38,6 +38,10 @@ impl<H: MirrorHost> Source<H> {
             if is_named || wanted.others {
                 match self.offsets_of(group, &[*broker], is_named).await {
                     Ok((offsets, _)) => {
+                        // A share group also reads the topics in which it has no start offset yet.
+                        for found in offsets.iter().filter(|_| group.is_share) {
+                            facts.offsets.entry(found.topic.to_string()).or_default();
+                        }
                         for found in offsets.iter().filter(|found| found.offset >= 0 || found.error_code != 0) {
                             facts.offsets.entry(found.topic.to_string()).or_default().insert(found.index, found.offset);
                             let failure = check("to tell its offsets", found.error_code).err().map(String::from);

@@ -46,6 +46,12 @@ impl<H: MirrorHost> Source<H> {
         self.versions.borrow().choose(api as i16).err()
     }
 
+    /// Returns true from Kafka 4.0 on. Groups of older brokers have no settings, and a request for them is logged as an error.
+    pub(in crate::driver) fn has_group_settings(&self) -> bool {
+        let is_new = self.versions.borrow().offers(ApiKey::ConsumerGroupDescribe, 1);
+        (is_new || self.lacks(ApiKey::ShareGroupDescribe).is_none()) && self.lacks(ApiKey::DescribeConfigs).is_none()
+    }
+
     /// Names what a link is to copy and the source cannot tell, each with its remedy.
     pub(in crate::driver) fn cannot_copy(&self, extras: Extras) -> Vec<String> {
         let parts: [(bool, &[ApiKey], &str, &str); 3] = [
