@@ -25,7 +25,7 @@ const ID_VERSION: u8 = 15;
 const GROWING_ID_VERSION: u8 = 14;
 
 /// Returns the replication factor of a new topic. Brokers that are down count, or the topic would lack their replicas for good.
-pub(super) fn replication_factor(image: &ClusterImage) -> i16 {
+pub fn replication_factor(image: &ClusterImage) -> i16 {
     factor_for(candidates(image).len()) as i16
 }
 

@@ -1,6 +1,7 @@
 //! Describes what a mirror would copy and what it would leave out, without changing anything.
 
 use super::Mirrors;
+use super::commands::SUBMIT_TIMEOUT_MS;
 use super::source_client::{EARLIEST, Source};
 use super::source_error::{CallError, SourceError, check};
 use super::topic_and_settings_sync::{TOPICS_AT_ONCE, notes};
@@ -9,9 +10,15 @@ use crate::first_few;
 use crate::host::MirrorHost;
 use crate::source_response_parsing::Cluster;
 use crate::states::States;
-use crate::topic_selection::{Selection, Surveyor, missing_permissions};
+use crate::topic_selection::{Selection, Surveyor, complete, missing_permissions, set_local_retention};
+use coreline_cluster::controller::commands::SourceTopic;
+use coreline_cluster::controller::default_replicas::replication_factor;
 use coreline_cluster::controller::mirrors::{Extras, Link};
+use coreline_cluster::controller::{Command, Outcome};
+use coreline_cluster::settings::cluster_values;
+use coreline_formats::error_code::ErrorCode;
 use coreline_formats::log::batch::{self, BatchError};
+use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::codec::text;
 use coreline_io::{Clock, Monotonic};
@@ -87,6 +94,8 @@ impl<H: MirrorHost> Mirrors<H> {
         let image = self.host.image();
         let left_out = notes(&States::new(&image, link)?, &survey.conflicts, &unsupported);
         lines.extend(left_out.iter().map(|note| format!("Left out: {note}")));
+        let refused = self.uncreatable(link, source, &survey.changed).await?;
+        lines.extend(refused.iter().map(|why| format!("Cannot be created: {why}")));
         lines.extend(self.old_formats(source, cluster, &names).await);
         lines.extend(scram_users(source).await);
         lines.push(
@@ -95,6 +104,44 @@ impl<H: MirrorHost> Mirrors<H> {
                 .to_owned(),
         );
         Ok(lines)
+    }
+
+    /// Names those of some topics that this cluster would refuse to create, each with the reason.
+    pub(super) async fn uncreatable(
+        &self,
+        link: &Link,
+        source: &Source<H>,
+        topics: &[SourceTopic],
+    ) -> Result<Vec<String>, String> {
+        let (image, mut refused) = (self.host.image(), Vec::new());
+        let default = self.host.config().effective_integer(cluster_values(&image), "default.replication.factor");
+        let default = i16::try_from(default).ok().filter(|it| *it > 0).unwrap_or_else(|| replication_factor(&image));
+        // Only a mirror may create the topics of the registry.
+        let new =
+            Vec::from_iter(topics.iter().filter(|it| image.topic(&it.name).is_none() && !is_registry_topic(&it.name)));
+        for some in new.chunks(TOPICS_AT_ONCE) {
+            let mut settings = source.settings(&Vec::from_iter(some.iter().map(|topic| topic.name.as_str()))).await?;
+            for topic in some {
+                // The missing permission is named elsewhere.
+                let Some(Ok(mut settings)) = settings.remove(&topic.name) else { continue };
+                set_local_retention(&mut settings.followed, None, link.tiers);
+                let mut topic = (*topic).clone();
+                complete(&image, &mut topic, settings);
+                // One at a time, because a command has a limit on partitions.
+                let command =
+                    Command::CreateTopics { topics: vec![topic.as_new(&image, link, default)], validate_only: true };
+                match self.host.submit(command, Some(SUBMIT_TIMEOUT_MS)).await.map_err(|error| error.message)? {
+                    Outcome::Topics(all) => {
+                        let errors = all.into_iter().filter_map(|one| one.result.err());
+                        // A running mirror may just have created it.
+                        let errors = errors.filter(|error| error.code != ErrorCode::TopicAlreadyExists);
+                        refused.extend(errors.map(|error| format!("topic {}: {}", topic.name, error.message)));
+                    }
+                    other => unreachable!("expected an outcome for each topic, got {other:?}"),
+                }
+            }
+        }
+        Ok(refused)
     }
 
     /// Names the topics with records from before Kafka 0.11. The format of a log never goes back, so its first batch tells.

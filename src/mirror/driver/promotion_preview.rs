@@ -17,6 +17,7 @@ use crate::host::MirrorHost;
 use crate::options::LastCopy;
 use crate::source_activity::{Member, Preview, Producer, Reader, Writers};
 use crate::source_response_parsing::Cluster;
+use crate::topic_selection::{Selection, Surveyor};
 use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::commands::find_link;
 use coreline_cluster::controller::mirrors::{Link, LinkState};
@@ -114,6 +115,13 @@ impl<H: MirrorHost> Mirrors<H> {
             Box::pin(self.try_last_copy(name, &share_groups, &Surroundings::default(), &mut preview)).await;
         }
         let Some((source, cluster, around)) = seen else { return Ok(preview) };
+        if moving.is_none() {
+            let survey = Surveyor::default().survey(&image, name, &Selection::of(link).map_err(invalid)?, &cluster);
+            let refused = Box::pin(self.uncreatable(link, &source, &survey.changed)).await.map_err(invalid)?;
+            if !refused.is_empty() {
+                return Err(invalid(format!("Not everything is mirrored: {}.", first_few(&refused, "; "))));
+            }
+        }
         if is_strict && moving.is_none() {
             check_decided(&Box::pin(self.find_undecided(link, (&source, &cluster))).await.map_err(invalid)?)?;
             Move::check_whole(&image, (name, link)).map_err(invalid)?;

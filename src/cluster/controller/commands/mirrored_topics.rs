@@ -42,6 +42,28 @@ pub struct SourceTopic {
     pub configs: BTreeMap<String, Option<String>>,
 }
 
+impl SourceTopic {
+    /// Returns the topic that a link creates for it, in a cluster with this default replication factor.
+    pub fn as_new(&self, image: &ClusterImage, link: &Link, default_factor: i16) -> NewTopic {
+        let brokers = i16::try_from(candidates(image).len()).unwrap_or(i16::MAX);
+        let mut topic = NewTopic {
+            name: self.name.clone(),
+            partitions: self.partitions.max(0),
+            replication_factor: if link.replication_factor > 0 {
+                link.replication_factor
+            } else {
+                self.replicas.max(default_factor).min(brokers).max(1)
+            },
+            assignments: Vec::new(),
+            configs: self.configs.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect(),
+        };
+        if link.tiers && !is_compacted(self) {
+            topic.configs.insert(tiering::ENABLE.to_owned(), "true".to_owned());
+        }
+        topic
+    }
+}
+
 /// Begins leader epochs above those of the source, because clients ignore metadata with a lower epoch than they have seen.
 /// The new epoch also makes each replica reload its settings, which sets or lifts the write protection.
 pub(super) fn new_leader_epochs(topic: &TopicImage, source: LeaderEpoch) -> MetadataRecord {
@@ -107,21 +129,7 @@ fn new_topic(
     now_ms: i64,
     context: &mut Context<'_>,
 ) -> Result<Vec<MetadataRecord>, CommandError> {
-    let brokers = i16::try_from(candidates(image).len()).unwrap_or(i16::MAX);
-    let mut topic = NewTopic {
-        name: source.name.clone(),
-        partitions: source.partitions.max(0),
-        replication_factor: if link.replication_factor > 0 {
-            link.replication_factor
-        } else {
-            source.replicas.max(super::new_replica_assignment::default_factor(image, context)).min(brokers).max(1)
-        },
-        assignments: Vec::new(),
-        configs: source.configs.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect(),
-    };
-    if link.tiers && !is_compacted(source) {
-        topic.configs.insert(tiering::ENABLE.to_owned(), "true".to_owned());
-    }
+    let topic = source.as_new(image, link, super::new_replica_assignment::default_factor(image, context));
     let (id, _, mut records) = create_topic(image, &topic, context)?;
     let mirrored = MirroredTopic {
         link: name.to_owned(),

@@ -1,4 +1,7 @@
-"""A selected topic collides with a local one, so the mirror cannot create it. `verify` must fail. With --control, nothing collides."""
+"""A selected topic collides with a local one, so the mirror cannot create it. `plan` must say so, and `verify` and a dry run must fail.
+
+With --control, nothing collides.
+"""
 
 from system.mirror.move_steps import fill, must
 from system.mirror.registries import says
@@ -8,6 +11,8 @@ from harness.cases.two_clusters import pair
 old, new = pair()
 with old, new:
     old.begin(90), new.begin(90), fill(old, "orders"), fill(old, "shop.logs"), fill(new, "other" if CONTROL else "shop_logs")
+    assert ("Cannot be created: topic shop.logs" in must(new, "plan", "--from", old.address(1))) != CONTROL
     must(new, "create", "m", "--from", old.address(1))
     says(new, *((0, "") if CONTROL else (1, "topic shop.logs has not been created here")), "mirror", "verify", "m")
+    says(new, *((0, "") if CONTROL else (1, "collides with existing topic")), "mirror", "promote", "m", "--dry-run")
 finish(True, "verify names a missing topic")
