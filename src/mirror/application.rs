@@ -168,6 +168,21 @@ impl Move {
         }
     }
 
+    /// Returns the groups of a link whose dead-letter topic another mirror keeps read-only, each with that topic and that mirror.
+    pub(crate) fn with_letters_elsewhere(
+        image: &ClusterImage,
+        (name, link): (&str, &Link),
+    ) -> BTreeMap<String, (String, String)> {
+        let moved = image.mirrors.moved(&link.source_cluster_id);
+        let found = image.group_configs.iter().filter_map(|(group, settings)| {
+            let topic = settings.get(DEAD_LETTER_TOPIC)?;
+            let copy = image.mirrors.read_only(image.topic(topic)?.id).filter(|copy| copy.link != name)?;
+            (copies_group(link, group) && !moved.has(ResourceKind::Group, group))
+                .then(|| (group.to_string(), (topic.clone(), copy.link.clone())))
+        });
+        found.collect()
+    }
+
     /// Adds the internal topics and the dead-letter topics that a link mirrors.
     pub(crate) fn add_internal_topics(&mut self, image: &ClusterImage, link: &str, around: &Surroundings) {
         let internal = around.internal_topics(&self.waiting).into_iter();

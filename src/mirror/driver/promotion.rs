@@ -32,7 +32,7 @@ use crate::states::UNDECIDED;
 use crate::topic_selection::{CREATED_AGAIN, Surveyor};
 use coreline_cluster::controller::commands::{MirrorCommand, find_link};
 use coreline_cluster::controller::mirrors::applications::Application;
-use coreline_cluster::controller::mirrors::{LinkState, TopicState};
+use coreline_cluster::controller::mirrors::{Link, LinkState, TopicState};
 use coreline_cluster::controller::{ClusterImage, CommandError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, TopicId};
@@ -152,6 +152,35 @@ impl<H: MirrorHost> Mirrors<H> {
             moving.own_topics = own.filter(|_| moving.waiting.iter().any(|id| handover.moved.contains(id))).collect();
         }
         Ok(())
+    }
+
+    /// Refuses the promotion of a whole mirror if a share group that reads its topics could not write its dead letters here.
+    pub(super) async fn check_dead_letters(
+        &self,
+        (name, link): (&str, &Link),
+        (source, cluster): (&Source<H>, &Cluster),
+    ) -> Result<(), CommandError> {
+        // Other brokers have just copied the settings of their groups.
+        self.host.catch_up(SUBMIT_TIMEOUT_MS).await?;
+        let image = self.host.image();
+        let stuck = Move::with_letters_elsewhere(&image, (name, link));
+        if stuck.is_empty() {
+            return Ok(());
+        }
+        let named = stuck.keys().cloned().collect();
+        let (around, _) = source.survey(cluster, Wanted { named: &named, others: false }).await.map_err(invalid)?;
+        let is_of_link = |topic: &String| {
+            image.topic(topic).and_then(|topic| image.mirrors.topic(topic.id)).is_some_and(|topic| topic.link == name)
+        };
+        let reads_here =
+            |group: &String| around.groups.get(group).is_some_and(|facts| facts.offsets.keys().any(is_of_link));
+        match stuck.iter().find(|(group, _)| reads_here(group)) {
+            Some((group, (topic, other))) => Err(invalid(format!(
+                "The dead letters of group {group} need topic {topic}, which must first be promoted in mirror {other}. Correct \
+                 that, or use --ignore-warnings to promote without it."
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Copies the last offsets of a move, in each mirror that has topics of its groups. Returns notes about groups.
@@ -456,6 +485,7 @@ impl<H: MirrorHost> Promotion<'_, H> {
             }
             if must_be_decided {
                 check_decided(&notes)?;
+                Box::pin(mirrors.check_dead_letters((name, &link), (&source, &cluster))).await?;
             }
             // A topic that the groups use may have stopped meanwhile, or be new to them, as in the settings that were just copied.
             if let Some(around) = self.with_groups().and(self.around.clone()) {

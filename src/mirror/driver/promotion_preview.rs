@@ -125,6 +125,7 @@ impl<H: MirrorHost> Mirrors<H> {
         if is_strict && moving.is_none() {
             check_decided(&Box::pin(self.find_undecided(link, (&source, &cluster))).await.map_err(invalid)?)?;
             Move::check_whole(&image, (name, link)).map_err(invalid)?;
+            Box::pin(self.check_dead_letters((name, link), (&source, &cluster))).await?;
         }
         let read_only = image.mirrors.topics_of(name).filter(|(id, _)| image.mirrors.read_only(*id).is_some());
         let all = || read_only.filter_map(|(id, _)| Some(image.topic_by_id(id)?.name.to_string())).collect();
