@@ -17,6 +17,8 @@ pub enum MirrorCall {
     ListGroups,
     /// To the last shard: move the group offsets of these topics back, for a reversal.
     RewindOffsets(Vec<String>),
+    /// Which of these topics the mirror with this name has had a copy of.
+    CopiedNames(String, Vec<String>),
     /// The bytes per second that the receiver needs of the throttle of the mirror with this name.
     Demand(String),
     /// The receiver's share of that throttle; `None` if the demands are unknown.
@@ -27,7 +29,7 @@ impl ShardCall for MirrorCall {
     type Reply = MirrorReply;
 
     fn is_long(&self) -> bool {
-        true
+        !matches!(self, Self::CopiedNames(..))
     }
 }
 
@@ -38,6 +40,8 @@ pub enum MirrorReply {
     Progress(Progress),
     /// To `Demand`.
     Demand(u64),
+    /// To `CopiedNames`.
+    Names(Vec<String>),
     /// To `Share`.
     Done,
     /// To the others: notes for the operator, or why some offsets were not committed.

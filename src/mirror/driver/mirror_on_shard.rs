@@ -35,6 +35,8 @@ pub(super) struct Running<H: MirrorHost> {
     pub(super) name: String,
     pub(super) source: Source<H>,
     partitions: RefCell<BTreeMap<PartitionId, Rc<Partition>>>,
+    /// The names of its topics, also of those that were deleted here since, and that it may be about to copy anew.
+    pub(super) copied_names: RefCell<BTreeSet<Arc<str>>>,
     /// The brokers of the source that have a fetcher.
     pub(super) fetchers: RefCell<BTreeSet<i32>>,
     pub(super) memory: Rc<FetchMemory>,
@@ -67,6 +69,7 @@ impl<H: MirrorHost> Running<H> {
             name: name.to_owned(),
             source: Source::even_if_unusable(&**host, name, link),
             partitions: RefCell::default(),
+            copied_names: RefCell::default(),
             fetchers: RefCell::default(),
             memory: Rc::clone(memory),
             has_work: Notify::default(),
@@ -142,6 +145,7 @@ impl<H: MirrorHost> Running<H> {
         let cores = u16::try_from(host.shards()).expect("shards are counted in 16 bits");
         let (mut led, mut total, mut own, mut has_work) = (BTreeMap::new(), 0u128, 0u128, false);
         for (id, mirrored) in image.mirrors.topics_of(&self.name) {
+            self.copied_names.borrow_mut().extend(image.topic_by_id(id).map(|topic| Arc::clone(&topic.name)));
             let duty = match mirrored.state {
                 TopicState::Promoted => continue,
                 TopicState::Rewinding => Duty::Rewind,

@@ -171,6 +171,13 @@ impl<H: MirrorHost> Mirrors<H> {
                 Some(running) => running.progress().await,
                 None => Default::default(),
             }),
+            MirrorCall::CopiedNames(name, mut topics) => {
+                let running = self.find(&name);
+                topics.retain(|topic| {
+                    running.as_ref().is_some_and(|it| it.copied_names.borrow().contains(topic.as_str()))
+                });
+                MirrorReply::Names(topics)
+            }
             MirrorCall::Demand(name) => {
                 MirrorReply::Demand(self.find(&name).map_or(0, |running| running.throttle.demand()))
             }

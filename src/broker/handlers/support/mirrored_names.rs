@@ -2,14 +2,18 @@
 //! and the mirror would skip the topic of its source. The metadata do not list the topics of a source, so the selection alone decides.
 //!
 //! Once an application has moved here, it must be able to create its topics. A running mirror has all topics of its source
-//! within seconds, so it then keeps only the names that such applications read: their copies may be deleted to be made anew.
+//! within seconds, so it then keeps only the names that it has had copies of, or that such applications read: a copy may be
+//! deleted to be made anew.
 
+use crate::Shard;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::{Link, LinkState};
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_io::{Monotonic, Runtime};
+use coreline_mirror::driver::{MirrorCall, MirrorReply};
 use coreline_mirror::topic_selection::Selection;
 use coreline_security::acl_binding::ResourceKind;
+use coreline_shards::ShardId;
 use std::cell::{Cell, LazyCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -36,8 +40,9 @@ impl MirroredNames {
         &self,
         names: &mut BTreeSet<String>,
         image: &ClusterImage,
-        runtime: &R,
+        shard: &Shard<R>,
     ) {
+        let runtime = &shard.runtime;
         if names.is_empty() {
             return;
         }
@@ -47,8 +52,17 @@ impl MirroredNames {
             let moved = LazyCell::new(|| image.mirrors.moved(&link.source_cluster_id));
             let applications = || image.mirrors.applications_from(&link.source_cluster_id);
             let keeps_all = link.state == LinkState::Paused || applications().next().is_none();
+            let mut copied = Vec::new();
+            if !keeps_all {
+                let call = MirrorCall::CopiedNames(mirror.clone(), names.iter().cloned().collect());
+                if let Some(MirrorReply::Names(found)) = shard.call_feature(ShardId(0), call).await {
+                    copied = found;
+                }
+            }
             for name in std::mem::take(names) {
-                let is_kept = keeps_all || applications().any(|(_, application)| application.reads.contains(&name));
+                let is_kept = keeps_all
+                    || copied.contains(&name)
+                    || applications().any(|(_, application)| application.reads.contains(&name));
                 // The controller has rules of its own for the topics of the registry.
                 if !is_kept
                     || is_registry_topic(&name)

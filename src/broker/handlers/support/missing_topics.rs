@@ -51,7 +51,7 @@ impl MissingTopics {
         let mut missing =
             names.iter().filter(|name| image.topic(name).is_none() && is_allowed(name)).cloned().collect();
         // Boxed, because the future of every Metadata request would have space for it.
-        Box::pin(self.mirrored.remove_from(&mut missing, &image, &shard.runtime)).await;
+        Box::pin(self.mirrored.remove_from(&mut missing, &image, shard)).await;
         let (late, new): (BTreeSet<String>, BTreeSet<String>) =
             missing.into_iter().partition(|name| self.is_late(name));
         let brokers = candidates(&image).len();

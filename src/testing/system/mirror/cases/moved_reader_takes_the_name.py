@@ -1,4 +1,4 @@
-"""A group has moved, and reads a topic that is still mirrored. Its consumers must not create that topic after its copy is deleted.
+"""A group has moved, and reads a topic that is still mirrored. No client may create that topic or another one after its copy is deleted.
 
 Expected: the mirror copies the topic anew. A group that the promotion of its topic leaves behind is not shown as excluded.
 With --control, no client asks for the topic.
@@ -12,7 +12,8 @@ from harness.nodes import until, wait_for
 
 old, new = pair()
 with old, new:
-    old.begin(90), new.begin(90), fill(old, "orders"), fill(old, "bills"), commit(old, "billing", orders=5), commit(old, "stays", bills=5)
+    old.begin(90), new.begin(90), fill(old, "orders"), fill(old, "bills"), fill(old, "unread")
+    commit(old, "billing", orders=5), commit(old, "stays", bills=5)
     must(new, "create", "m", "--from", old.address(1)), must(new, "promote", "m", "--group", "billing"), must(new, "promote", "m", "--topic", "bills")
     client = Producer(new.client())
     client.list_topics("bills", timeout=60)
@@ -20,6 +21,10 @@ with old, new:
     if not CONTROL:
         client.list_topics("orders", timeout=60)
     is_copied = wait_for(lambda: "orders" in new.run("topic", "list") and new.readable("orders", 3) == 100, 30)
+    new.run("topic", "delete", "unread")
+    if not CONTROL:
+        client.list_topics("unread", timeout=60)
+    is_copied &= wait_for(lambda: "unread" in new.run("topic", "list") and new.readable("unread", 3) == 100, 30)
     for offset in (6, 7) if is_copied else ():
         commit(old, "marker", orders=offset)
         until("a pass over the groups has run", lambda offset=offset: committed(new, "marker", "orders") == offset)
