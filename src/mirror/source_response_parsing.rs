@@ -31,6 +31,11 @@ const LOCAL: [&str; 9] = [
     "unclean.leader.election.enable",
 ];
 
+/// Returns true if a mirror gives this setting of a copy the value that its source has.
+pub fn follows_source(key: &str) -> bool {
+    !LOCAL.iter().any(|local| key.starts_with(local))
+}
+
 /// The leader of a partition at the source.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Leader {
@@ -149,7 +154,7 @@ impl Settings {
     /// Reads the settings of one topic, including those that it inherits from the source's brokers.
     pub fn of(configs: &[DescribeConfigsResourceResult]) -> Self {
         let mut settings = Self::default();
-        for config in configs.iter().filter(|config| !LOCAL.iter().any(|local| config.name.starts_with(local))) {
+        for config in configs.iter().filter(|config| follows_source(&config.name)) {
             let key = config.name.to_string();
             let is_set = config.config_source != DEFAULT_CONFIG || ALWAYS_COPIED.contains(&key.as_str());
             match config.value.as_deref().filter(|_| is_set).map(str::to_owned) {

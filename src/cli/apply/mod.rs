@@ -7,6 +7,7 @@ mod checks;
 mod cluster;
 pub(crate) mod export;
 mod min_in_sync;
+mod mirrored_topics;
 mod requests;
 
 use crate::dry_run::DryRun;
@@ -153,7 +154,8 @@ fn compare(args: &ApplyArgs, file: &File, cluster: &mut Cluster) -> Result<(Plan
     });
     let has_unlisted = now.topics.iter().flatten().any(|(name, _)| !is_listed(name));
     let mirrored = if has_unlisted && args.prune { cluster.mirrored_topics()? } else { Default::default() };
-    let plan = plan(file, &now, &mirrored, args.prune);
+    let mut plan = plan(file, &now, &mirrored, args.prune);
+    plan.problems.extend(mirrored_topics::refusals(cluster, file, &plan)?);
     let findings = checks::check(cluster, (file, &now), &plan, args.principal.as_ref())?;
     Ok((plan, findings))
 }

@@ -101,6 +101,9 @@ def test_mirrored_and_internal_topics_are_never_pruned(node, home, request):
     before = set(node.run("topic", "list").split())
     done = apply(node.address, "{prefixes: [''], topics: {}}", "--prune", "--accept-loss")
     assert "__consumer_offsets" in before and "it is mirrored" in done.stderr and before - set(node.run("topic", "list").split()) == {"own"}, done
+    done = apply(node.address, "topics: {copied: {}}")
+    assert done.returncode == 1 and "mirror old copies cleanup.policy of copied from its source" in done.stderr, done
+    must(apply(node.address, node.run("export")))
 
 
 @pytest.mark.rotating

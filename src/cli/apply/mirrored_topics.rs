@@ -1,0 +1,36 @@
+//! Refuses changes of what a mirror copies. It would undo them, so the cluster would never match the file.
+
+use super::cluster::Cluster;
+use crate::mirror::is_read_only;
+use coreline_client::{Trouble, mirrors};
+use coreline_desired_state::plan::Plan;
+use coreline_desired_state::state::{File, Item, Problem};
+use coreline_formats::error_code::ErrorCode;
+use coreline_mirror::source_response_parsing::follows_source;
+use std::collections::BTreeMap;
+
+/// Returns a problem for each mirrored topic whose partitions or copied settings a plan changes.
+pub(super) fn refusals(cluster: &mut Cluster, file: &File, plan: &Plan) -> Result<Vec<Problem>, String> {
+    let mut changed: BTreeMap<&str, &str> = plan.partitions.keys().map(|name| (name.as_str(), "partitions")).collect();
+    for (name, edits) in &plan.topic_settings {
+        changed.extend(edits.keys().find(|key| follows_source(key)).map(|key| (name.as_str(), key.as_str())));
+    }
+    if changed.is_empty() || !cluster.is_coreline()? {
+        return Ok(Vec::new());
+    }
+    let all = match mirrors::describe(&mut cluster.client, "") {
+        // A team needs no permission on the cluster to manage its topics.
+        Err(Trouble::Refused(code, _)) if code == ErrorCode::ClusterAuthorizationFailed.code() => Vec::new(),
+        all => all?,
+    };
+    let copies = all.iter().flat_map(|mirror| mirror.topics.iter().map(move |topic| (&mirror.name, topic)));
+    let refusals = copies.filter(|(_, topic)| is_read_only(topic)).filter_map(|(mirror, topic)| {
+        let (name, what) = (&topic.name, changed.get(topic.name.as_str())?);
+        let why = format!(
+            "mirror {mirror} copies {what} of {name} from its source: change it there, and leave the topic out of this file \
+             or list it as 'coreline export' does"
+        );
+        Some(file.problem(&Item::Topic(name.clone()), why))
+    });
+    Ok(refusals.collect())
+}
