@@ -400,7 +400,7 @@ fn execute(MirrorArgs { command, common }: &MirrorArgs) -> Result<String, String
         }
         Command::Verify(args) => {
             let (mirror, details) = describe_one(&mut connect()?, &args.name)?;
-            return verify::run(args, (&mirror, &details.states), common);
+            return verify::run(args, (&mirror, &details), common);
         }
         Command::CopyBack(args) => return copy_back::run(args, common),
         Command::Plan(link) => (Action::Plan, "", link.request()?, None),

@@ -6,13 +6,16 @@ use crate::kafka::configs::cleanup_policy;
 use crate::table::table;
 use coreline_client::leaders::Leaders;
 use coreline_client::{Trouble, check_code, error_name};
+use coreline_cluster::controller::mirrors::{Extras, Link};
 use coreline_connection::OffsetSpec::{self, Earliest, Latest};
 use coreline_connection::{Client, ClientResult, FetchLimits, Positions};
 use coreline_formats::log::batch::RecordBatchHeader;
 use coreline_formats::protocol::mirror::{MirrorRow, TopicRow};
+use coreline_mirror::report::Details;
 use coreline_mirror::shared_schemas::IDS_DIFFER;
 use coreline_mirror::source_response_parsing::cluster_id_of;
-use coreline_mirror::states::{Kind, Row, State, UNDECIDED};
+use coreline_mirror::states::{Kind, State, UNDECIDED};
+use coreline_mirror::topic_selection::Selection;
 use coreline_mirror::verify::{Comparison, checked_headers};
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -181,7 +184,7 @@ pub(super) fn check_source(source: &mut Leaders, mirror: &MirrorRow) -> Result<(
 
 pub(super) fn run(
     args: &VerifyArgs,
-    (mirror, states): (&MirrorRow, &[Row]),
+    (mirror, Details { link, states }): (&MirrorRow, &Details),
     common: &CommonArgs,
 ) -> Result<String, String> {
     let mut topics: Vec<_> = mirror
@@ -202,7 +205,11 @@ pub(super) fn run(
     let existing = &here.refresh(None)?.topics;
     let following =
         states.iter().filter(|row| args.topics.is_empty() && (row.kind, row.state) == (Kind::Topic, State::Following));
-    let missing = following.flat_map(|row| &row.names).find(|name| !existing.contains_key(*name));
+    // The states are those of all mirrors of the source, and some seconds old.
+    let (filters, extras) = (link.filters.clone(), Extras { schemas: true, ..Extras::default() });
+    let selection = Selection::of(&Link { topics: mirror.pattern.clone(), filters, extras, ..Link::default() })?;
+    let is_due = |name: &&String| selection.has_topic(name) && source.cluster().topics.contains_key(*name);
+    let missing = following.flat_map(|row| &row.names).filter(is_due).find(|name| !existing.contains_key(*name));
     let missing = missing.map(|name| format!("topic {name} has not been created here: see `coreline mirror describe`"));
     let mut targets = Vec::new();
     for row in topics {
