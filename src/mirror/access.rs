@@ -1,10 +1,10 @@
 //! The address and the security settings of a source.
 
 use coreline_cluster::controller::mirrors::SourceAccess;
-use coreline_config::Endpoint;
+use coreline_config::{BrokerConfig, Endpoint};
 use coreline_security::SecurityProtocol;
 use coreline_security::keyring::{KeyId, Keyring, Place};
-use coreline_security::settings::{ClientSecurity, TokenSource};
+use coreline_security::settings::{ClientSecurity, TlsSettings, TokenSource};
 
 /// The most bytes in all security settings of a link, which every node keeps in memory.
 const SECURITY_BYTES_MAX: usize = 256 << 10;
@@ -25,6 +25,15 @@ pub(crate) fn decrypt(stored: &SourceAccess, keys: &Keyring) -> Result<SourceAcc
         *value = plain.map_err(|error| format!("{key} of the source: {error}"))?;
     }
     Ok(access)
+}
+
+/// Returns the TLS settings with which this node connects to a source; `None` without TLS, or if it cannot use the settings.
+pub fn tls_of_source(config: &BrokerConfig, stored: &SourceAccess) -> Option<TlsSettings> {
+    let (_, mut security) = read(&decrypt(stored, &config.credential_keys).ok()?).ok()?;
+    if let Some(allowed) = config.mirror_paths() {
+        allowed.limit(&mut security).ok()?;
+    }
+    security.tls
 }
 
 /// Reads the bootstrap servers and the security settings.

@@ -57,6 +57,8 @@ pub mod topic_restore;
 pub mod topic_selection;
 pub mod verify;
 
+pub use access::tls_of_source;
+
 /// Joins the first few of some texts, and counts the others.
 pub fn first_few(texts: &[String], separator: &str) -> String {
     const SHOWN: usize = 5;

@@ -77,12 +77,13 @@ impl<R: Runtime> Feature<R> for Credentials<R> {
             drop(self.shard.runtime.spawn(TaskGroup::Background, "watch the dynamic stores", async move {
                 select(pin!(shard.shutdown.requested()), pin!(dynamic_stores::watch(&shard))).await;
             }));
+        }
+        if self.shard.id.0 == 0 {
+            // Also on a node without TLS, because a mirror may have a certificate.
             let shard = Rc::clone(&self.shard);
             drop(self.shard.runtime.spawn(TaskGroup::Background, "watch the certificates", async move {
                 select(pin!(shard.shutdown.requested()), pin!(certificates::watch(&shard))).await;
             }));
-        }
-        if self.shard.id.0 == 0 {
             drop(self.shard.runtime.clone().spawn(TaskGroup::Background, "watch the credentials", async move {
                 select(pin!(self.shard.shutdown.requested()), pin!(self.run())).await;
             }));

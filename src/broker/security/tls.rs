@@ -31,7 +31,7 @@ mod stream;
 mod tests;
 
 pub(super) use certificate_files::read_files;
-pub(crate) use expiry_watch::{ExpiryWatch, expiry_warnings};
+pub(crate) use expiry_watch::{ExpiryWatch, MirrorExpiryWatch, expiry_warnings};
 pub use fuzz::{fuzz_client_hello, fuzz_tls_records, fuzz_tls_server};
 pub(super) use handshake::HandshakePlaces;
 pub use node_certificates::check_node_certificates;

@@ -1,8 +1,9 @@
 //! Warns of certificates that expire soon, in `coreline status` and in the log.
 
 use crate::Shard;
-use crate::security::tls::{ExpiryWatch, expiry_warnings};
+use crate::security::tls::{ExpiryWatch, MirrorExpiryWatch, expiry_warnings};
 use coreline_io::Runtime;
+use coreline_mirror::tls_of_source;
 use coreline_security::certificate_expiry::WARNING_KIND;
 use std::time::Duration;
 
@@ -12,9 +13,14 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// Never returns.
 pub(super) async fn watch<R: Runtime>(shard: &Shard<R>) {
     let (watch, mut logged) = (ExpiryWatch::default(), Vec::new());
+    let mut of_mirrors = MirrorExpiryWatch::default();
     loop {
         if let Some(expiries) = watch.look(&shard.config, &shard.helpers).await {
-            let warnings = expiry_warnings(&expiries, shard.runtime.wall_ms() / 1000);
+            let now = shard.runtime.wall_ms() / 1000;
+            let mut warnings = expiry_warnings(&expiries, now);
+            let links = shard.image().mirrors.links.clone().into_iter();
+            let mirrors = links.filter_map(|(name, link)| Some((name, tls_of_source(&shard.config, &link.access)?)));
+            warnings.extend(of_mirrors.warnings(mirrors.collect(), &shard.helpers, now).await);
             // The text changes once a day.
             warnings
                 .iter()

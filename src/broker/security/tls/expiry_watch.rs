@@ -75,6 +75,45 @@ impl ExpiryWatch {
     }
 }
 
+/// As [`ExpiryWatch`], for the stores with which mirrors connect to their sources.
+#[derive(Debug, Default)]
+pub(crate) struct MirrorExpiryWatch(BTreeMap<String, (TlsSettings, Seen)>);
+
+impl MirrorExpiryWatch {
+    /// Returns a message for each certificate of these mirrors that expires soon. `now` is in seconds since 1970.
+    pub(crate) async fn warnings(
+        &mut self,
+        mirrors: Vec<(String, TlsSettings)>,
+        helpers: &Blocking,
+        now: i64,
+    ) -> Vec<String> {
+        let mut before = std::mem::take(&mut self.0);
+        if mirrors.is_empty() {
+            return Vec::new();
+        }
+        let look = move || -> BTreeMap<String, (TlsSettings, Seen)> {
+            let renewed = mirrors.into_iter().map(|(name, settings)| {
+                let known = before.remove(&name).filter(|(known, _)| *known == settings);
+                let mut seen = known.map(|(_, seen)| seen).unwrap_or_default();
+                seen.renew(&settings, true);
+                (name, (settings, seen))
+            });
+            renewed.collect()
+        };
+        self.0 = helpers.run(look).await.unwrap_or_default();
+        let all = self.0.iter().flat_map(|(name, (_, seen))| seen.expiries.iter().map(move |expiry| (name, expiry)));
+        let messages = all.filter(|(_, expiry)| expiry.not_after - now < NOTICE_SECONDS).map(|(name, expiry)| {
+            format!(
+                "the certificate {} (mirror {name}) {}; replace its file on all brokers, or run `coreline mirror alter {name} --from \
+                 HOST:PORT --source-config FILE`",
+                expiry.subject,
+                describe_time_left(expiry.not_after - now)
+            )
+        });
+        messages.collect()
+    }
+}
+
 /// Returns a message for each certificate that expires soon or has expired. `now` is in seconds since 1970.
 pub(crate) fn expiry_warnings(expiries: &Expiries, now: i64) -> Vec<String> {
     let mut listeners: BTreeMap<&Expiry, Vec<&str>> = BTreeMap::new();

@@ -33,7 +33,7 @@ def status():
 
 
 with old, new:
-    run(BINARY, "tls", "init", tls, "--host", "127.0.0.1")
+    run(BINARY, "tls", "init", tls, "--host", "127.0.0.1", "--days", 20)
     (own,) = (file for file in tls.iterdir() if not file.name.startswith("ca"))
     allowed.mkdir(), shutil.copy(own, allowed / "key.pem"), shutil.copy(tls / "ca.pem", allowed)
     for name, target in {"inside": "key.pem", "outside": own, "dangling": tls / "missing", "up": tls}.items():
@@ -72,5 +72,6 @@ with old, new:
         expect("a link in a JAAS option is refused", not succeeded and KEY in said, said)
         expect("the mirror with the node's key has stopped", new.readable("orders") == 5)
     expect("a link within the directory works", *mirror("alter", "m", key=allowed / ("outside" if CONTROL else "inside")))
+    expect("the status warns of its certificate", wait_for(lambda: "(mirror m) expires within 20 days" in status(), 30), status())
     expect("the mirror continues", wait_for(lambda: new.readable("orders") == 10, 30))
 finish(not wrong, "; ".join(wrong) or "the mirror has used only the files that it may")
