@@ -64,8 +64,9 @@ def test_nodes_and_prometheus_share_a_token(own: str, name: str, created: int) -
     objects = render(EVERYTHING | {"monitoring": {"serviceMonitor": True, "tokenSecretName": own}})
     entry = {"name": name, "key": "token"}
     assert specs(objects, "ServiceMonitor")[0]["endpoints"][0]["authorization"] == {"credentials": entry}
-    variables = specs(objects, "StatefulSet")[0]["template"]["spec"]["containers"][0]["env"]
-    assert {"name": "KAFKA_CORELINE_METRICS_TOKEN", "valueFrom": {"secretKeyRef": entry}} in variables
+    node = specs(objects, "StatefulSet")[0]["template"]["spec"]["containers"][0]
+    assert {"name": "SCRAPE_TOKEN", "valueFrom": {"secretKeyRef": entry}} in node["env"]
+    assert "--override=coreline.metrics.token=${env:SCRAPE_TOKEN}" in node["args"]
     assert [each["metadata"]["name"] for each in objects if each["kind"] == "Secret"] == [name] * created
 
 

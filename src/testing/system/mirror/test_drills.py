@@ -165,7 +165,7 @@ def test_secure_source(programs, home, source, target):
     run(BINARY, "tls", "init", home / "tls", "--host", "127.0.0.1")
     server = ["sasl.enabled.mechanisms=SCRAM-SHA-512", f"listener.name.sasl_ssl.scram-sha-512.{module};", *pem("keystore", home / "tls/127.0.0.1.pem")]
     source.start_kafka(1, *authorizer, *listeners(source, SASL_SSL=secure), *server, users=f"SCRAM-SHA-512=[name=mirror,password={password}]")
-    target.start_coreline(1, *authorizer, f"coreline.http.listener={http}", f"coreline.metrics.listener={metrics}")
+    target.start_coreline(1, *authorizer, f"coreline.http.listener={http}", f"coreline.metrics.listener={metrics}", "coreline.metrics.token=token-of-the-drill")
     client = ["security.protocol=SASL_SSL", "sasl.mechanism=SCRAM-SHA-512", *pem("truststore", home / "tls/ca.pem")]
     right = properties(home / "source.properties", *client, f'{module} username="mirror" password="{password}";')
     wrong = properties(home / "wrong.properties", *client, f'{module} username="mirror" password="wrong";')
@@ -195,7 +195,7 @@ def test_secure_source(programs, home, source, target):
     target.awaits("alice", "quota list")
     await_text("orders-value", lambda: attempt(*subjects))
     for sample in 'coreline_mirror_partitions{mirror="secure",state="fetching"} 2', 'coreline_mirror_lag_records{mirror="secure",topic="orders"} 0':
-        await_text(sample, lambda: attempt(*curl, f"http://{metrics}/metrics"))
+        await_text(sample, lambda: attempt(*curl, "--oauth2-bearer", "token-of-the-drill", f"http://{metrics}/metrics"))
     await_text(">mirroring<", lambda: attempt(*console))
     target.run("mirror verify secure --source-config", right)
 

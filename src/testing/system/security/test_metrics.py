@@ -11,7 +11,8 @@ ACLS = ("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuth
 TOKEN = "0123456789abcdef"
 
 
-@pytest.mark.parametrize("token", [pytest.param(None, marks=pytest.mark.rotating), TOKEN])
+@pytest.mark.rotating
+@pytest.mark.parametrize("token", [None, TOKEN])
 def test_names_need_the_token(home, binary, token):
     with Cluster(*ONE, *ACLS, {"coreline.metrics.token": token}, count=1, home=home) as cluster:
         metrics, console = cluster.address(1, 2), cluster.address(1, 4)

@@ -225,9 +225,8 @@ env:
   - name: TIER_SECRET_ACCESS_KEY
     valueFrom: {secretKeyRef: {name: {{ quote . }}, key: secretAccessKey}}
   {{- end }}
-  {{- /* Not in the ConfigMap, which pods of an older image read during an upgrade: they would refuse the key. */}}
   {{- with include "coreline.tokenSecret" . }}
-  - name: KAFKA_CORELINE_METRICS_TOKEN
+  - name: SCRAPE_TOKEN
     valueFrom: {secretKeyRef: {name: {{ quote . }}, key: token}}
   {{- end }}
   - {name: CLUSTER_ID, value: {{ include "coreline.clusterId" . | quote }}}

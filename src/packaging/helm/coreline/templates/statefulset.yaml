@@ -74,6 +74,10 @@ spec:
             - --config=/etc/coreline/server.properties
             - --kafka-variables
             - --override=advertised.listeners={{ include "coreline.advertisedListeners" . }}
+            {{- /* Not in the ConfigMap, which pods of an older image read during an upgrade: they would refuse the key. */}}
+            {{- if include "coreline.tokenSecret" . }}
+            - --override=coreline.metrics.token=${env:SCRAPE_TOKEN}
+            {{- end }}
           {{- include "coreline.nodeEnvAndMounts" . | nindent 10 }}
           ports:
             - {name: client, containerPort: 9092}
