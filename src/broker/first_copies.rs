@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 const FILE: &str = ".first-copies";
 
 /// A handle to the list of a node.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(crate) struct FirstCopies {
     config: Arc<BrokerConfig>,
     list: Arc<Mutex<List>>,
@@ -23,7 +23,7 @@ pub(crate) struct FirstCopies {
     file: Arc<futures_util::lock::Mutex<bool>>,
 }
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct List {
     ids: BTreeSet<PartitionId>,
     is_unsaved: bool,

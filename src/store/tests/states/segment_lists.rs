@@ -745,7 +745,7 @@ fn a_core_hides_the_list_in_another_file_only_if_it_has_reset_the_replica() {
         world.block_on(async {
             let second = LogStore::open(node.runtime(), dying_options(1, &Fatals::default())).await.expect("opens");
             second.assignments_complete();
-            second.lists.read_once().await;
+            second.lists.read_once().await.expect("readable");
             if is_reset {
                 second.lists.forget(id(0));
             }
@@ -756,7 +756,7 @@ fn a_core_hides_the_list_in_another_file_only_if_it_has_reset_the_replica() {
         restart(&node);
         world.block_on(async {
             let second = open_second(&node, 0, false).await;
-            second.lists.read_once().await;
+            second.lists.read_once().await.expect("readable");
             assert_eq!(second.lists.saved(id(0)).expect("listed").bases.is_empty(), is_reset);
         });
     }
@@ -775,7 +775,7 @@ fn a_core_that_has_loaded_a_log_hides_the_list_in_another_file() {
     restart(&node);
     world.block_on(async {
         let second = open_second(&node, 0, false).await;
-        second.lists.read_once().await;
+        second.lists.read_once().await.expect("readable");
         assert_eq!(second.lists.saved(id(0)).expect("listed").bases, [0_i64; 0]);
     });
 }
