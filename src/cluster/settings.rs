@@ -2,11 +2,9 @@
 
 use crate::controller::commands::{TopicRef, TrashRule};
 use crate::controller::elections::ElectionSettings;
-use crate::controller::{ClusterImage, Command, CommandError, TopicImage};
+use crate::controller::{ClusterImage, Command, TopicImage};
 use coreline_config::backup::RESTORING_FROM;
-use coreline_config::deletion::TRASH_MS;
 use coreline_config::{BrokerConfig, DynamicValues, resolve_topic};
-use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::log::log_config::{Durability, LogConfig};
 use coreline_formats::log::schema_ids;

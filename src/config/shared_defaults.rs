@@ -350,7 +350,7 @@ mod tests {
         let result = response::DescribeConfigsResult::default().with_configs(vec![config]);
         let told = BrokerDefaults::from_response(&DescribeConfigsResponse::default().with_results(vec![result]));
         // The other broker has told nothing of the retention.
-        let mut all = brokers(&[&[(HOURS, "1")]], &[(key, "false")]);
+        let mut all = brokers(&[&[(HOURS, "1")]], &[("auto.create.topics.enable", "false")]);
         all.insert(2, told.expect("valid"));
         assert_eq!(differences(&all), []);
     }

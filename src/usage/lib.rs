@@ -35,10 +35,9 @@ pub use metrics::LagReport;
 pub use oldest::{OldestRecords, Search};
 pub use skips::Skips;
 
-use coreline_cluster::controller::ClusterImage;
 use coreline_coordinators::groups::Coordinator;
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
+use coreline_formats::ids::{PartitionId, TopicId};
 use coreline_formats::protocol::usage::{Lag, Measurement, Position, TopicClient, UseTimes};
 use coreline_host::ShardCall;
 use coreline_shards::ShardId;

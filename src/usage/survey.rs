@@ -8,7 +8,6 @@ use crate::leader::id_of;
 use crate::rounds::Rounds;
 use crate::topic_lag::{Now, Observed, PartitionState, TopicLag};
 use crate::{GroupId, Usage, UsageHost};
-use coreline_cluster::controller::features::SHARE_VERSION;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_coordinators::groups::GroupPositions;
 use coreline_formats::error_code::ErrorCode;

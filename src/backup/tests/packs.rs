@@ -3,7 +3,6 @@
 use super::failures::simulate;
 use super::kept_backups::MINUTE;
 use super::model::{World, id};
-use crate::format::{HEAD, unseal};
 use crate::{Archive, Backup, Chunk, Head, Inquiry, Name};
 use coreline_cluster::controller::{ConfigResource, MetadataRecord};
 use coreline_config::tiering::ENABLE;

@@ -62,6 +62,7 @@ fn a_broker_that_leaves_gets_nothing_new_and_may_join_again() {
     let placement = Command::ChangeShards { broker: Some(leaving), epoch: Some(0), shards: 3 };
     assert_eq!(cluster.run(&placement), Outcome::Done, "also if it is still starting");
     assert_eq!(cluster.image.shards_of(leaving), 3);
+    cluster.command(CancelDecommission(leaving)).expect("it may join again");
     assert_refused(cluster.command(CancelDecommission(leaving)), "already decommissioned");
     cluster.disks.remove(&leaving);
     cluster.add_brokers("a");

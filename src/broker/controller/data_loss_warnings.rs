@@ -2,7 +2,7 @@
 
 use coreline_cluster::controller::elections::NO_LEADER;
 use coreline_cluster::controller::partition_names::in_words;
-use coreline_cluster::controller::{ClusterImage, MetadataRecord, PartitionImage, unclean_election_history};
+use coreline_cluster::controller::{ClusterImage, MetadataRecord, PartitionImage};
 use coreline_formats::ids::{BrokerId, PartitionId};
 use std::collections::BTreeSet;
 

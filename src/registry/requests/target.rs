@@ -6,7 +6,7 @@
 //! /subjects/:.eu:orders/versions            resolved, if :.eu:sales is an alias for orders
 //! ```
 
-use crate::rest::{RestMethod, RestRequest};
+use crate::rest::RestRequest;
 use crate::schema::SchemaId;
 use crate::state::Registry;
 use crate::subject;

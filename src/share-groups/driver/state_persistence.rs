@@ -6,9 +6,7 @@
 use super::active_share_partition::Queue;
 use super::{Shares, refusal};
 use crate::host::ShareHost;
-use crate::lineage::Lineage;
 use crate::record_delivery_state::SharePartition;
-use crate::redriven::Redriven;
 use crate::snapshot::Snapshot;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
@@ -109,8 +107,7 @@ impl<H: ShareHost> Shares<H> {
 
     /// Returns the state to store. The records that it drops are logged before they are gone for good.
     fn next_snapshot(&self, queue: &Queue) -> Option<Snapshot> {
-        let (mut snapshot, dropped) =
-            self.update(queue, |state| (state.snapshot(), std::mem::take(&mut state.dropped)))?;
+        let (snapshot, dropped) = self.update(queue, |state| (state.snapshot(), std::mem::take(&mut state.dropped)))?;
         self.log_dropped(
             queue,
             &dropped,

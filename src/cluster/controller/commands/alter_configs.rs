@@ -85,9 +85,9 @@ pub(super) fn alter_resource(image: &ClusterImage, change: &ConfigChange) -> Res
     let kept = own.iter().filter(|(key, _)| is_kept(key) && !values.iter().any(|(changed, _)| changed == *key));
     let set = values.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
     let after = kept.chain(set).map(|(key, value)| (key.clone(), value.clone())).collect();
-    check_policies(image, &change.resource, own, &after)?;
+    check_policies(&change.resource, own, &after)?;
     check_stores(&change.resource, &values)?;
-    rack_checks::check_settings(image, &change.resource, own, &after)?;
+    rack_checks::check_settings(&change.resource, own, &after)?;
     if let ResourceRef::Topic(name) = &change.resource {
         let is_disabled = tiering::is_enabled(own) && !tiering::is_enabled(&after);
         if is_disabled && deletion::is_protected(own) {

@@ -100,7 +100,7 @@ pub(super) fn create_topic(
     config::validate_topic(&topic.configs).map_err(|e| CommandError::new(ErrorCode::InvalidConfig, e.to_string()))?;
     super::alter_configs::check_tiering(image, &topic.name, &Default::default(), &topic.configs)?;
     super::alter_configs::check_max_cores(image, &topic.name, &Default::default(), &topic.configs)?;
-    rack_checks::check_settings(image, &ResourceRef::Topic(topic.name.clone()), &Default::default(), &topic.configs)?;
+    rack_checks::check_settings(&ResourceRef::Topic(topic.name.clone()), &Default::default(), &topic.configs)?;
     let grows = lacks_brokers(image, topic, context);
     place_topic(image, topic, |image, context| new_topic_id(image, context, grows), context)
 }

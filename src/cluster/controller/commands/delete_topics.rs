@@ -84,7 +84,7 @@ pub(super) fn delete_topics(
                 if gone.insert(t.id) {
                     match into_trash(image, t, rule) {
                         Some(hiding) => records.extend(hiding),
-                        None => records.extend(permanently(image, t)),
+                        None => records.extend(permanently(t)),
                     }
                 }
                 (-1, -1)
@@ -111,7 +111,7 @@ pub(super) fn check_deletable(topic: &TopicImage) -> Result<(), CommandError> {
 }
 
 /// Returns the records that delete a topic, with its files and objects.
-pub(super) fn permanently(image: &ClusterImage, topic: &TopicImage) -> impl Iterator<Item = MetadataRecord> {
+pub(super) fn permanently(topic: &TopicImage) -> impl Iterator<Item = MetadataRecord> {
     std::iter::once(MetadataRecord::TopicDeleted { id: topic.id }).chain(object_store::discard(topic))
 }
 

@@ -41,7 +41,7 @@ struct Cluster {
     disk_states: BTreeMap<i32, DiskState>,
     /// The brokers that are not healthy.
     standings: BTreeMap<i32, Standing>,
-    /// `None` if logs are not compared, as with brokers of older versions.
+    /// `None` if logs are not compared.
     reports: Option<LogReports>,
     now: Duration,
     /// The brokers whose sessions last.

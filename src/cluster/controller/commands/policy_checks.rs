@@ -135,12 +135,7 @@ impl PolicyCheck {
 }
 
 /// Checks the policies among the settings of a resource that change from `before` to `after`.
-pub(super) fn check_policies(
-    image: &ClusterImage,
-    resource: &ResourceRef,
-    before: &Settings,
-    after: &Settings,
-) -> Result<(), CommandError> {
+pub(super) fn check_policies(resource: &ResourceRef, before: &Settings, after: &Settings) -> Result<(), CommandError> {
     let mut keys = before.keys().chain(after.keys());
     let Some(key) = keys.find(|key| policy::is_key(key) && before.get(*key) != after.get(*key)) else { return Ok(()) };
     if *resource != ResourceRef::Broker(None) {

@@ -16,7 +16,6 @@ const LEADER_RACKS_BYTES_MAX: usize = 1024;
 
 /// Checks the settings of a resource that change from `before` to `after`, without a look at partitions.
 pub(super) fn check_settings(
-    image: &ClusterImage,
     resource: &ResourceRef,
     before: &BTreeMap<String, String>,
     after: &BTreeMap<String, String>,

@@ -238,14 +238,13 @@ fn the_rules_without_a_comparison_end_a_wait() {
 }
 
 #[test]
-fn a_candidate_that_refuses_to_truncate_leads_at_any_feature_level() {
+fn a_candidate_that_refuses_to_truncate_leads() {
     let epoch = LeaderEpoch(0);
     let mut cluster = Cluster::comparing(2);
     let late = cluster.refusal(2, epoch, (200, 100));
     assert_eq!(cluster.refuse(3, epoch, (200, 900)).as_deref(), Ok("3 | 2 3 | "));
     assert_eq!(only(cluster.run(&late)), Err(ErrorCode::FencedLeaderEpoch));
     assert_eq!(cluster.refuse(3, epoch, (200, 100)), Err(ErrorCode::UnknownTopicOrPartition), "it leads");
-    assert_eq!(cluster.refuse(1, epoch, (900, 100)), Err(ErrorCode::ElectionNotNeeded), "nothing is recorded");
 
     let mut cluster = Cluster::after_outage(&[1]);
     cluster.report(1, log(0, 100, 100));

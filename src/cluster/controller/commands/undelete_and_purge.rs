@@ -195,7 +195,7 @@ pub(super) fn purge(image: &ClusterImage, topics: &[TrashEntry], reason: &PurgeR
         let (mut records, mut texts) = (Vec::new(), Vec::new());
         for entry in topics.iter().collect::<BTreeSet<_>>() {
             let (topic, trashed) = entry.find(image)?;
-            records.extend(permanently(image, topic));
+            records.extend(permanently(topic));
             texts.push(format!("purged topic {} with id {} {why}", trashed.name, encode_id(topic.id)));
         }
         Ok((records, texts))
