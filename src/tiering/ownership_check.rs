@@ -67,6 +67,10 @@ impl Standing {
     }
 }
 
+fn unsettled() -> TierError {
+    ObjectError::Unavailable("the owner of the store is not settled yet".to_owned()).into()
+}
+
 /// What a shard remembers of its checks.
 #[derive(Debug, Default)]
 pub(crate) struct Proof {
@@ -174,13 +178,18 @@ impl<R: Runtime> Tiers<R> {
         if self.is_rehearsal() {
             return Err(crate::rehearsal::refusal());
         }
-        for _ in 0..STEPS_MAX {
+        for step in 0..STEPS_MAX {
             let me = self.logs.identity().incarnation;
             if me.lineage.is_none() {
                 // This also waits for a lineage that another broker has recorded, and written to the store.
                 self.logs.identify(None).await?;
             } else if let Some(refusal) = standing.refusal(me, self.bucket.cluster_id()) {
-                return Err(refusal);
+                // In a new cluster, this broker may have got its lineage since, or another one may have claimed the store.
+                let may_be_outdated =
+                    matches!(standing, Standing::Taken(owner) if owner.is_none_or(|owner| owner == me));
+                if step > 0 || !may_be_outdated {
+                    return Err(refusal);
+                }
             } else {
                 self.test_writes().await?;
                 match standing {
@@ -207,7 +216,7 @@ impl<R: Runtime> Tiers<R> {
             }
             standing = self.standing().await?;
         }
-        Err(ObjectError::Unavailable("the owner of the store is not settled yet".to_owned()).into())
+        Err(unsettled())
     }
 
     async fn test_writes(&self) -> Result<(), TierError> {
@@ -247,7 +256,9 @@ impl<R: Runtime> Tiers<R> {
                 return Ok(Some(refusal.to_string()));
             }
             if has_used || has_topics || !self.is_used().await? {
-                return Err(refusal);
+                // The owner may be this cluster, whose lineage has not reached this broker yet.
+                let is_early = me.lineage.is_none() && matches!(standing, Standing::Taken(_));
+                return Err(if is_early { unsettled() } else { refusal });
             }
             Ok(Some(
                 "this cluster is empty, but the store has the records of an earlier cluster with the same id. To bring \

@@ -324,3 +324,15 @@ fn incarnations_are_parsed_as_they_are_printed() {
         ["", "12-0", "000000000000000g-0", "0000000000000001"].iter().all(|text| text.parse::<Incarnation>().is_err())
     );
 }
+
+#[test]
+fn a_broker_that_lacks_the_lineage_of_its_new_cluster_advises_no_take_over() {
+    let first = Single::new(0, [], small_options());
+    first.world.block_on(first.tiers.check()).expect("it claims the store");
+    let late = first.join(&empty_broker());
+    let obstacle = first.world.block_on(late.tiers.obstacle_to_start(false));
+    assert!(matches!(obstacle, Err(TierError::Store(ObjectError::Unavailable(_)))), "{obstacle:?}");
+    let standing = first.world.block_on(late.tiers.standing()).expect("readable");
+    late.broker.identity.set(first.broker.identity.get());
+    assert_eq!(first.world.block_on(late.tiers.prove(standing)).map(drop), Ok(()));
+}
