@@ -6,6 +6,7 @@
 //! <cluster id>/<topic id>_<partition>/manifest
 //! <cluster id>/<topic id>_<partition>/manifest-<restore>      what an incarnation had when it lost the store
 //! <cluster id>/<topic id>_<partition>/manifest-<restore>-<generation>     what it had when tiered storage was disabled
+//! <cluster id>/<topic id>_<partition>/start                   the log start offset once more, for a rebuild
 //! <cluster id>/<topic id>_<partition>/discard                 an operator gives up records that the cluster does not know
 //! <cluster id>/<topic id>_<partition>/discard-set-aside       an operator gives up records that are set aside
 //! <cluster id>/<topic id>_<partition>/<sequence / 1024>/<base offset>-<sequence>-<random>.data

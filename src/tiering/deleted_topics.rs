@@ -6,6 +6,7 @@ use crate::cleanup_round::DISCARD;
 use crate::host::Fate;
 use crate::manifest::Manifest;
 use crate::manifest_rewind::SAVED;
+use crate::saved_start::START;
 use crate::set_aside::{DISCARD_SET_ASIDE, RESTORED};
 use crate::shard::{Orphans, Tiers};
 use coreline_formats::ids::PartitionId;
@@ -145,7 +146,7 @@ impl<R: Runtime> Tiers<R> {
         let mut names = self.bucket.store.list(&self.bucket.folder_of(id)).await?;
         let are_numbers = |text: &str| text.splitn(2, '-').all(|n| n.parse::<u32>().is_ok());
         let is_saved = |name: &str| name.strip_prefix(SAVED).is_some_and(are_numbers);
-        names.retain(|name| [DISCARD, DISCARD_SET_ASIDE, RESTORED].contains(&name.as_str()) || is_saved(name));
+        names.retain(|name| [DISCARD, DISCARD_SET_ASIDE, RESTORED, START].contains(&name.as_str()) || is_saved(name));
         for name in names.iter().map(String::as_str).chain(["manifest"]) {
             self.bucket.store.delete(&self.bucket.key(id, name)).await?;
         }

@@ -25,6 +25,7 @@
 //! | `owner`, `ownership_check`, `witnesses` | which incarnation of the cluster owns the store, and how a broker makes sure of that |
 //! | `shard`, `host` | [`Tiers`], the state of one shard; its interface to the local logs and the metadata |
 //! | `manifest_loading`, `manifest_rebuild` | adapt the stored manifest to the leader's log; rebuild it from the objects |
+//! | `saved_start` | keeps the log start offset for a rebuild |
 //! | `manifest_writer` | the work of one pass; fencing, and writes of the manifest |
 //! | `retention` | which remote and local records are deleted |
 //! | `held_records`, `export` | hold deleted records for kept backups; copy those of one backup to another store |
@@ -63,6 +64,7 @@ pub mod rehearsal;
 mod remote_reads;
 mod request_timeouts_and_quotas;
 mod retention;
+mod saved_start;
 mod set_aside;
 mod shard;
 pub mod turns;

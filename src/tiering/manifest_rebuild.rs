@@ -7,11 +7,11 @@
 //! objects    #1: 0..100   #2: 100..200   #4: 150..180
 //! manifest   #1: 0..100   #2: 100..150   #4: 150..180     #2 is also set aside
 //! ```
-//! Only the manifest knew the log start offset, so records that were deleted come back if their objects still exist.
+//! The [saved log start offset](crate::saved_start) is applied at its place in that order, so deleted records stay deleted.
 
 use crate::TierError;
 use crate::encoding::Malformed;
-use crate::manifest::{Entry, Name, subfolder_of};
+use crate::manifest::{Entry, Manifest, Name, subfolder_of};
 use crate::manifest_loading::View;
 use crate::object_format::{ObjectBuilder, select, split_object};
 use crate::ownership_check::Standing;
@@ -88,12 +88,24 @@ impl<R: Runtime> Tiers<R> {
         let stub = |name: Name| Entry { name, end: name.base.saturating_add(1), newest_ms, ..Entry::default() };
         manifest.set_aside.extend(unreadable.into_iter().filter(|name| !bases.contains(&name.base)).map(stub));
         manifest.set_aside.extend(later.iter().map(|(entry, _)| *entry).chain(given_back));
-        let Some((first, _)) = own.first() else { return Ok(()) };
+        let mut saved = self.saved_start(led).await?.filter(|(sequence, _)| *sequence >= from);
+        manifest.sequence = manifest.sequence.max(saved.map_or(0, |(sequence, _)| sequence));
+        // Kept backups may need the deleted records. Retention releases them otherwise.
+        let mut delete_before = |manifest: &mut Manifest, next_object: u64| {
+            if let Some((_, start)) = saved.take_if(|(sequence, _)| *sequence <= next_object) {
+                manifest.expire(start, i64::MIN);
+            }
+        };
+        let Some((first, _)) = own.first() else {
+            delete_before(manifest, u64::MAX);
+            return Ok(());
+        };
         let (start, held_start) = (manifest.start, manifest.held_start());
         if is_missing {
             (manifest.start, manifest.end, manifest.leader_epoch) = (first.name.base, first.name.base, LeaderEpoch(-1));
         }
         for (entry, epochs) in &own {
+            delete_before(manifest, entry.name.sequence);
             if entry.name.base < manifest.end {
                 manifest.cut_at(entry.name.base);
             }
@@ -104,6 +116,7 @@ impl<R: Runtime> Tiers<R> {
             manifest.entries.push(*entry);
             manifest.end = entry.end;
         }
+        delete_before(manifest, u64::MAX);
         if !is_missing {
             manifest.expire(start.min(manifest.end), held_start);
         }

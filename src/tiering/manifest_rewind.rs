@@ -234,7 +234,7 @@ impl Bucket {
         self.save_as(id, &origin.saved_name(), manifest).await
     }
 
-    async fn save_as(&self, id: PartitionId, name: &str, manifest: &Manifest) -> Result<(), TierError> {
+    pub(crate) async fn save_as(&self, id: PartitionId, name: &str, manifest: &Manifest) -> Result<(), TierError> {
         loop {
             let condition = match self.read_manifest(id, name).await? {
                 Some((saved, _)) if saved.sequence >= manifest.sequence => return Ok(()),

@@ -134,7 +134,8 @@ impl<R: Runtime> Tiers<R> {
             // Even if nothing has changed: the write proves that the objects are still part of the log.
             self.update(led, &mut next).await?;
         }
-        self.delete_local(led, local_start).await
+        self.delete_local(led, local_start).await?;
+        self.save_start(led, &next).await
     }
 
     /// Deletes the records before `to`, which is not above the high watermark, from the whole log. Returns its start.
@@ -157,6 +158,7 @@ impl<R: Runtime> Tiers<R> {
         if local_start > local.start {
             self.logs.advance_start(id, led.term.epoch, local_start).await?;
         }
+        self.save_start(&led, &next).await?;
         Ok(next.start)
     }
 }

@@ -132,6 +132,8 @@ pub(crate) struct Led {
     pub(crate) version: RefCell<Option<Version>>,
     /// Those that `sweep` would not delete.
     pub(crate) orphans: Cell<Orphans>,
+    /// The last log start offset that this leader has [saved](crate::saved_start).
+    pub(crate) saved_start: Cell<i64>,
     pub(crate) sweep: RefCell<Option<Sweep>>,
     /// The objects that a rebuild of the manifest has downloaded so far.
     pub(crate) summaries: RefCell<BTreeMap<Name, Summary>>,
@@ -374,6 +376,7 @@ impl<R: Runtime> Tiers<R> {
             summaries: RefCell::default(),
             last_indexes: RefCell::default(),
             readers: RefCell::default(),
+            saved_start: Cell::default(),
             lag: Cell::default(),
             failure: RefCell::default(),
             job: self.jobs.track(Kind::Tiering, leadership.partition_name(id)),

@@ -92,6 +92,20 @@ fn a_missing_or_older_manifest_is_rebuilt_from_the_objects() {
 }
 
 #[test]
+fn a_rebuilt_manifest_does_not_bring_deleted_records_back() {
+    for uploads_more in [false, true] {
+        let first = Single::new(1, 0..16, small_options());
+        first.world.block_on(first.tiers.delete_records(partition(0), 12)).expect("deleted");
+        (0..8).filter(|_| uploads_more).for_each(|time| first.broker.append(time));
+        first.world.block_on(async { while first.tiers.pass().await {} });
+        first.bucket.borrow_mut().objects.remove(&manifest_key(&first));
+        let leader = first.restart();
+        leader.clean_up_for(10);
+        assert_eq!(leader.read_all(), Ok((12, leader.broker.between(12, leader.broker.end()))));
+    }
+}
+
+#[test]
 fn a_rebuild_keeps_an_object_that_it_cannot_read() {
     let first = Single::new(1, 0..16, small_options());
     let corrupt = first.data_keys().remove(1);
