@@ -135,6 +135,10 @@ pub trait LocalLogs {
     fn yield_to_producers(&self, _id: PartitionId) -> LocalBoxFuture<'_, ()> {
         Box::pin(async {})
     }
+    /// Returns true if a disk of this broker is nearly full.
+    fn is_short_of_space(&self) -> LocalBoxFuture<'_, bool> {
+        Box::pin(async { false })
+    }
     /// Deletes the local records before `start`.
     fn advance_start(
         &self,

@@ -455,8 +455,15 @@ impl<R: Runtime> Tiers<R> {
     }
 
     /// Waits until the quota for uploads allows another `bytes` of a backup. Backups go first: they wait only for each other,
-    /// and tiered storage gets what they leave.
+    /// and tiered storage gets what they leave. On a disk that is nearly full it is the other way round, because only tiered
+    /// storage frees space.
     pub async fn admit_upload(&self, bytes: u64) {
+        while let wait = self.copy_pace.wait(self.rt.now().since_start())
+            && !wait.is_zero()
+            && self.logs.is_short_of_space().await
+        {
+            self.rt.sleep(wait.min(CHECK_AGAIN_AFTER)).await;
+        }
         let _ = self.copy_pace.book(self.rt.now().since_start(), bytes);
         admit(&self.backup_pace, &self.rt, bytes).await;
     }

@@ -129,6 +129,9 @@ pub(crate) async fn check_at_startup<R: Runtime>(shard: &Shard<R>) -> Result<(),
     Ok(())
 }
 
+/// With less free space than this, tiered storage goes before backups.
+const SHORT_BELOW_PERCENT: u64 = 10;
+
 struct ShardLogs<R: Runtime> {
     /// Weak, because the shard's stores hold the [`Tiers`].
     shard: Weak<Shard<R>>,
@@ -347,6 +350,14 @@ impl<R: Runtime> LocalLogs for ShardLogs<R> {
             if let Ok(shard) = self.shard() {
                 shard.store.log(id).yield_to_light_clients().await;
             }
+        })
+    }
+
+    fn is_short_of_space(&self) -> LocalBoxFuture<'_, bool> {
+        Box::pin(async move {
+            let Ok(shard) = self.shard() else { return false };
+            let disks = super::disk_usage::disks(&shard).await;
+            disks.iter().any(|(.., space)| space.free_bytes < space.size_bytes / 100 * SHORT_BELOW_PERCENT)
         })
     }
 

@@ -55,6 +55,19 @@ fn backups_keep_to_the_quota_but_do_not_wait_for_tiered_uploads() {
 }
 
 #[test]
+fn backups_wait_for_tiered_uploads_while_a_disk_is_nearly_full() {
+    let single = active(1000);
+    let (tiers, rt) = (&single.tiers, &single.tiers.rt);
+    single.broker.is_short_of_space.set(true);
+    single.world.block_on(async {
+        let began = rt.now();
+        let _ = tiers.copy_pace.book(began.since_start(), 60_000);
+        tiers.admit_upload(2000).await;
+        assert_eq!(rt.now().since(began).as_secs(), 60);
+    });
+}
+
+#[test]
 fn a_leader_that_may_have_been_replaced_acknowledges_no_deletion() {
     let single = active(u64::MAX);
     upload(&single, 2);

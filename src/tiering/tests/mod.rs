@@ -70,6 +70,7 @@ struct Broker {
     backup: RefCell<BackupFacts>,
     kept_backups: Cell<usize>,
     is_in_doubt: Cell<bool>,
+    is_short_of_space: Cell<bool>,
     /// All batches since offset 0, including those that the broker has deleted.
     batches: RefCell<Vec<Bytes>>,
     /// The batches that followed these before an unclean election. Without them, the log does not skip.
@@ -134,6 +135,10 @@ impl LocalLogs for Broker {
 
     fn is_in_doubt(&self, _: PartitionId) -> bool {
         self.is_in_doubt.get()
+    }
+
+    fn is_short_of_space(&self) -> LocalBoxFuture<'_, bool> {
+        Box::pin(async { self.is_short_of_space.get() })
     }
 
     fn metadata_index(&self) -> u64 {
