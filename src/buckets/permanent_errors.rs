@@ -8,8 +8,17 @@ use std::error::Error;
 use std::fmt;
 
 /// Parts of the codes of errors that end without a change of any setting or permission.
-const PASSING: [&str; 7] =
-    ["Throttl", "Skewed", "Quota", "CapExceeded", "SlowDown", "RequestTimeout", "IncompleteBody"];
+const PASSING: [&str; 9] = [
+    "Throttl",
+    "Skewed",
+    "Quota",
+    "CapExceeded",
+    "SlowDown",
+    "RequestTimeout",
+    "IncompleteBody",
+    "OperationAborted",
+    "Conflict",
+];
 const DETAIL_CHARS_MAX: usize = 300;
 
 /// A response that rejects a request, and that is not worth an immediate retry.
@@ -28,11 +37,16 @@ fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
 impl Rejection {
     /// Returns `None` for the responses that `object_store` handles well.
     pub(crate) fn of(request: &str, status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Option<Self> {
-        if !matches!(status.as_u16(), 301 | 400 | 401 | 403 | 407 | 416 | 501) {
+        if !matches!(status.as_u16(), 301 | 400 | 401 | 403 | 407 | 409 | 416 | 501) {
             return None;
         }
         let body = String::from_utf8_lossy(body);
         let code = element(&body, "Code");
+        // A 409 also stands for an immutable or archived object, and for a bucket that is being changed.
+        let is_other_writer = code.is_none_or(|code| code.contains("AlreadyExists") || code.contains("Condition"));
+        if status == StatusCode::CONFLICT && request.starts_with("PUT ") && is_other_writer {
+            return None;
+        }
         let detail =
             code.map_or(body.to_string(), |code| format!("{code}: {}", element(&body, "Message").unwrap_or("")));
         let detail: String = detail.chars().filter(|c| !c.is_control()).take(DETAIL_CHARS_MAX).collect();

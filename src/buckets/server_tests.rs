@@ -93,6 +93,8 @@ fn lasting_errors_are_told_from_passing_ones() {
         (403, "<Code>RequestTimeTooSkewed</Code>", false, "RequestTimeTooSkewed"),
         (403, "<Code>QuotaExceeded</Code>", false, "QuotaExceeded"),
         (400, "<Code>RequestTimeout</Code>", false, "RequestTimeout"),
+        (409, "<Code>BlobImmutableDueToPolicy</Code>", true, "BlobImmutableDueToPolicy"),
+        (409, "<Code>OperationAborted</Code>", false, "OperationAborted"),
     ];
     for (status, body, is_lasting, expected) in table {
         let server = Server::start(&vec![(status, body); 3 + usize::from(is_lasting)]);
@@ -104,6 +106,14 @@ fn lasting_errors_are_told_from_passing_ones() {
             assert!(error.to_string().contains(expected) && !error.to_string().contains("secret"), "{error}");
         }
     }
+}
+
+#[test]
+fn a_409_for_another_writer_is_a_conflict() {
+    // The client of S3 repeats the write 3 times.
+    let server = Server::start(&[(409, "<Code>ConditionalRequestConflict</Code>"); 4]);
+    let written = block_on(server.client(&[]).put("k", vec!["value".into()], Condition::Absent));
+    assert_eq!(written.map(drop), Err(ObjectError::Conflict));
 }
 
 #[test]
