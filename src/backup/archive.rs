@@ -143,6 +143,12 @@ impl Archive {
         Ok((names.collect(), listed.iter().filter_map(|name| name.parse().ok()).collect()))
     }
 
+    /// Removes a subfolder that has outlived its last object, as in Azure's hierarchical namespace. Otherwise it would be listed
+    /// for ever. A store refuses that if the subfolder is not empty, and one without real folders has no such key.
+    pub(crate) async fn remove_if_empty(&self, subfolder: u64) {
+        let _ = self.0.delete(&folder(Some(subfolder))).await;
+    }
+
     /// Estimates the requests with which one backup lists a store that has these objects.
     pub fn listings_of_a_backup(names: &BTreeSet<Name>) -> usize {
         if names.last().is_some_and(|name| name.attempt >= PACKS_FROM) {

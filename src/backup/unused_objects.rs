@@ -123,9 +123,13 @@ impl<R: Runtime> Driver<R> {
                 break;
             };
             // One from below level 2 has 64 names for each partition, and may take too long. The backup does not depend on it.
+            let known = listing.names.len();
             if let Err(error) = self.add_to(&mut listing, subfolder).await {
                 tracing::warn!("failed to list backup/{subfolder}, so its unused objects stay for now: {error}");
                 break;
+            }
+            if listing.names.len() == known {
+                self.archive.remove_if_empty(subfolder).await;
             }
         }
         Ok(listing)

@@ -137,6 +137,11 @@ fn names(folder: &Path) -> io::Result<impl Iterator<Item = io::Result<String>>> 
 }
 
 fn delete(root: &Path, path: &Path) -> io::Result<()> {
+    if path.is_dir() {
+        // Only an empty one goes.
+        let _ = fs::remove_dir(path);
+        return Ok(());
+    }
     unless_missing(fs::remove_file(path))?;
     let folder = path.parent().unwrap_or(root);
     if folder != root && names(folder)?.next().is_none() {

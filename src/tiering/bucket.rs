@@ -176,6 +176,12 @@ impl Bucket {
         Ok(listed.iter().filter_map(|name| Name::parse(&format!("{subfolder}/{name}"))).collect())
     }
 
+    /// Removes a folder that has outlived its last object, as in Azure's hierarchical namespace. Otherwise each cleanup would
+    /// list it again. A store refuses that if the folder is not empty, and one without real folders has no such key.
+    pub(crate) async fn remove_if_empty(&self, folder: &str) {
+        let _ = self.store.delete(folder).await;
+    }
+
     /// Returns true if the folder of a partition has an object or a page.
     ///
     /// # Errors

@@ -150,6 +150,7 @@ impl<R: Runtime> Tiers<R> {
         for name in names.iter().map(String::as_str).chain(["manifest"]) {
             self.bucket.store.delete(&self.bucket.key(id, name)).await?;
         }
+        self.bucket.remove_if_empty(&self.bucket.folder_of(id)).await;
         Ok(())
     }
 }

@@ -85,7 +85,11 @@ impl<R: Runtime> Tiers<R> {
         scope: Orphans,
     ) -> Result<(), TierError> {
         for subfolder in self.bucket.subfolders(id).await? {
-            let Survey { mut orphans, has_records } = survey(&self.bucket, id, manifest, subfolder).await?;
+            let names = self.bucket.names(id, subfolder).await?;
+            if names.is_empty() {
+                self.bucket.remove_if_empty(&self.bucket.key(id, subfolder)).await;
+            }
+            let Survey { mut orphans, has_records } = compare(&self.bucket, id, manifest, names).await?;
             if let Some(later) = later {
                 orphans = compare(&self.bucket, id, later, orphans).await?.orphans;
             }

@@ -175,3 +175,13 @@ fn an_empty_cleanup_policy_frees_the_local_disk_and_keeps_all_records() {
     leader.clean_up_for(5);
     assert_eq!((broker.start(), leader.read_all()), (32, Ok((0, broker.between(0, 32)))));
 }
+
+#[test]
+fn a_folder_that_outlives_its_objects_is_removed() {
+    let single = Single::new(1, 0..16, small_options());
+    // As in a hierarchical namespace, it is listed and can be deleted by its name.
+    let folder = single.tiers.bucket.key(partition(0), 99);
+    single.bucket.borrow_mut().objects.insert(folder.clone(), Default::default());
+    single.restart().clean_up_for(10);
+    assert!(!single.keys().contains(&folder));
+}
