@@ -44,7 +44,7 @@ pub(crate) fn run(args: &BackupArgs) -> ExitCode {
         Action::List(args) => return list::run(args),
         Action::Verify(args) => return crate::finish_with_problems(block_on(verify::run(args))),
         Action::Export(args) => block_on(export::run(args)),
-        Action::Purge(args) => block_on(purge::run(args)),
+        Action::Purge(args) => return crate::finish(block_on(purge::run(args))),
     };
     crate::finish(done.map(|text| (text, true)))
 }

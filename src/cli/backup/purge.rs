@@ -2,13 +2,14 @@
 
 use super::backups_in;
 use crate::dry_run::DryRun;
+use crate::refusal::refusal;
 use crate::restore::{NO_BACKUP, parse_point};
 use crate::tier::StoreSettings;
 use coreline_backup::{Archive, Head};
 use coreline_client::in_words::{counted, not_found, printable};
 use coreline_cluster::controller::TopicImage;
 use coreline_cluster::controller::object_store::restore_of;
-use coreline_config::tiering::{generation, is_enabled};
+use coreline_config::tiering::{URL, generation, is_enabled};
 use coreline_formats::ids::TopicId;
 use coreline_tiering::{Bucket, TierError};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -32,6 +33,9 @@ pub(super) struct PurgeArgs {
     /// Give up all kept backups, as after disabling backups. The last one then holds no deleted records.
     #[arg(long)]
     all: bool,
+    /// Purge although Google Cloud Storage or Azure may keep the deleted objects, by their soft delete.
+    #[arg(long)]
+    except_soft_deleted: bool,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -117,8 +121,28 @@ async fn remainders(bucket: &Bucket, archive: &Archive, head: &Head) -> Result<B
     Ok(found)
 }
 
-pub(super) async fn run(args: &PurgeArgs) -> Result<String, String> {
-    let (bucket, archive) = StoreSettings::open(&args.settings.config()?).await?;
+/// Says for how long a store keeps deleted objects unless its owner has changed that, which a broker's permissions do not show.
+fn soft_delete(url: &str) -> Option<&'static str> {
+    match url.trim().split_once("://")?.0 {
+        "gs" => Some(
+            "Google Cloud Storage keeps deleted objects for 7 days by default, so the records would stay recoverable. To turn \
+             that off first, run `gcloud storage buckets update gs://BUCKET --clear-soft-delete`",
+        ),
+        "az" => Some(
+            "Azure keeps deleted blobs while soft delete is on, as in accounts from its portal, so the records would stay \
+             recoverable. To turn that off first, run `az storage blob service-properties delete-policy update --enable false`",
+        ),
+        _ => None,
+    }
+}
+
+/// Returns the output, and true unless tiered storage keeps records.
+pub(super) async fn run(args: &PurgeArgs) -> Result<(String, bool), String> {
+    let config = args.settings.config()?;
+    if let Some(kept) = soft_delete(&config.text(URL)).filter(|_| !args.except_soft_deleted) {
+        return Err(refusal(&format!("{kept}. This command cannot see that setting"), &["--except-soft-deleted"]));
+    }
+    let (bucket, archive) = StoreSettings::open(&config).await?;
     let read_head = async || archive.head().await?.ok_or_else(|| NO_BACKUP.to_owned());
     let topics = match &args.topic {
         Some(name) => deleted_topics(&archive, &read_head().await?.0, name).await?,
@@ -153,6 +177,8 @@ pub(super) async fn run(args: &PurgeArgs) -> Result<String, String> {
             bucket.discard(id).await.map_err(|error| format!("{error}. Repeat the command"))?;
         }
     }
+    // Giving up all backups is how they are disabled, and promises no erasure.
+    let is_erased = remaining.is_empty() || args.all;
     if args.json {
         let remaining = Vec::from_iter(remaining.iter().map(|left| {
             json!({
@@ -162,7 +188,7 @@ pub(super) async fn run(args: &PurgeArgs) -> Result<String, String> {
         let ids = Vec::from_iter(topics.iter().map(ToString::to_string));
         let report =
             json!({ "topic_ids": ids, "backups_given_up": given_up, "backups_kept": left, "remaining": remaining });
-        return Ok(format!("{report:#}\n"));
+        return Ok((format!("{report:#}\n"), is_erased));
     }
     let done = match &args.topic {
         Some(name) => format!(
@@ -183,5 +209,5 @@ pub(super) async fn run(args: &PurgeArgs) -> Result<String, String> {
         let (topic, command) = (printable(&left.topic), left.command());
         text += &format!("Tiered storage keeps records of {topic} {why}. To delete them, run `{command}`.\n");
     }
-    Ok(text)
+    Ok((text, is_erased))
 }

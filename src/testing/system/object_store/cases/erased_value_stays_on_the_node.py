@@ -51,7 +51,10 @@ with single("coreline.backup.interval.ms=600000", "coreline.backup.delete.delay.
         accepted = compact("customers", "--except-backups")
         assert accepted.returncode == 0, accepted
         before = accepted.stderr.split("--before ")[1].split("`")[0]
-        run(BINARY, "backup", "purge", "--config", cluster[1].config, "--before", before)
+        purge = [BINARY, "backup", "purge", "--config", cluster[1].config, "--before", before]
+        soft = attempt(*purge, "--override", "coreline.remote.storage.url=gs://bucket", "--override", "coreline.remote.storage.endpoint=http://127.0.0.1:1")
+        assert soft.returncode == 1 and "--except-soft-deleted" in soft.stderr, soft
+        run(*purge)
     for _ in range(2):
         cluster.run("backup", "create")
     in_store = copies(cluster.store)

@@ -8,7 +8,7 @@ both copies. With --control, they are not run, so the copies stay.
 
 import json
 
-from harness.nodes import BINARY, run, wait_for
+from harness.nodes import BINARY, attempt, run, wait_for
 from harness.cases.three_nodes import CONTROL, finish
 from harness.cases.with_backups import BACKUPS, TIERED, after_backups, copies, point_in_time, read, restore, write
 from harness.cases.with_store import single, status
@@ -33,7 +33,7 @@ with single(*BACKUPS) as cluster:
     after_backups(cluster, 2)
     assert read(cluster, "twice", 1) == ["b"] and copies(cluster, SECRET) == 2
     assert wait_for(lambda: "tier discard" in status(cluster)[1], 30), "the partition is not reported"
-    left = json.loads(run(BINARY, "backup", "purge", "--config", config, "--before", after_backups(cluster), "--json"))["remaining"]
+    left = json.loads(attempt(BINARY, "backup", "purge", "--config", config, "--before", after_backups(cluster), "--json").stdout)["remaining"]
     assert {one["topic"]: one["set_aside"] for one in left} == {"once": False, "twice": True}, left
     for one in [] if CONTROL else left:
         run(BINARY, *one["command"].replace("server.properties", str(config)).split()[1:])

@@ -11,7 +11,7 @@ import shutil
 import time
 
 from confluent_kafka import Producer
-from harness.nodes import BINARY, run, wait_for
+from harness.nodes import BINARY, attempt, run, wait_for
 from harness.cases.three_nodes import CONTROL, finish
 from harness.cases.with_store import data, single, up
 
@@ -67,8 +67,9 @@ with single("coreline.backup.interval.ms=500", "coreline.backup.delete.delay.ms=
 
     run(BINARY, "backup", "purge", "--config", config, "--topic", "new")
     assert wait_for(lambda: copies() == 1, 60), "the topic that the cluster does not know has stayed"
-    [left] = json.loads(run(BINARY, "backup", "purge", "--config", config, "--before", after_next_backup(), "--json"))["remaining"]
-    assert left["topic"] == "old" and left["set_aside"]
+    purge = attempt(BINARY, "backup", "purge", "--config", config, "--before", after_next_backup(), "--json")
+    [left] = json.loads(purge.stdout)["remaining"]
+    assert purge.returncode == 1 and left["topic"] == "old" and left["set_aside"]
     if not CONTROL:
         run(BINARY, *left["command"].replace("server.properties", str(config)).split()[1:])
     is_erased = bool(wait_for(lambda: copies() == 0, 5 if CONTROL else 60))
