@@ -367,6 +367,9 @@ pub struct Additions {
     pub trashed: Vec<u8>,
     /// Those topics when the restore began. A node that joins it late must not see what the restored cluster has noted since.
     pub trashed_before_restore: Vec<u8>,
+    /// The topics whose retention by time the restore lifts. Release 0.5.0 ignores them.
+    #[serde(deserialize_with = "appended", skip_serializing_if = "Vec::is_empty")]
+    pub unexpiring: Vec<TopicId>,
 }
 
 impl Head {

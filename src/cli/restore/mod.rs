@@ -11,6 +11,7 @@
 
 mod backup_selection;
 mod download;
+mod expiry;
 mod file_settings;
 mod one_topic;
 mod patient_store;
@@ -85,10 +86,13 @@ pub(crate) struct RestoreArgs {
     /// With --topic: even if the new name lacks denials of the old one, or a running group subscribes to it.
     #[arg(long)]
     force: bool,
-    /// Continue without records that are corrupt or missing. Transactions may then be restored in part. With --topic: also
-    /// if retention deletes restored records at once.
+    /// Continue without records that are corrupt or missing. Transactions may then be restored in part. Also
+    /// continue if retention deletes restored records at once.
     #[arg(long)]
     accept_loss: bool,
+    /// Set retention.ms=-1 for the topics that would lose more than 10 % of their time span at once, because the backup is old.
+    #[arg(long, conflicts_with = "topic")]
+    keep_expired: bool,
     /// Do nothing if this node is formatted or restored already. For a command that runs before each start, as in a container.
     #[arg(long, conflicts_with = "topic")]
     ignore_formatted: bool,
@@ -177,7 +181,7 @@ impl Restore {
         (archive, bucket): (&Archive, &Bucket),
         nodes: &Nodes,
         config: &BrokerConfig,
-        selection: &Selection,
+        RestoreArgs { selection, keep_expired, .. }: &RestoreArgs,
     ) -> Result<Self, String> {
         let node = BrokerId(config.node_id);
         let (mut head, version) = archive.head().await?.ok_or(NO_BACKUP)?;
@@ -223,6 +227,10 @@ impl Restore {
         // The head has both times, so all nodes get the same age.
         let age_ms = plan.time_ms.saturating_sub(choice.latest.time_ms);
         trash::restore(&mut new, &head.additions.trashed_before_restore, age_ms)?;
+        if *keep_expired && replaces.is_some() {
+            head.additions.unexpiring = expiry::endangered(&new, config, age_ms);
+        }
+        expiry::lift(&mut new, &head.additions.unexpiring);
         Ok(Self { node, head, replaces, obstacle, plan, backup, choice, old, new })
     }
 
@@ -280,7 +288,7 @@ struct Steps<'a> {
 impl Steps<'_> {
     async fn restore(&self) -> Result<(), String> {
         let Self { args, config, nodes, bucket, archive } = self;
-        let read = async || Restore::read((archive, bucket), nodes, config, &args.selection).await;
+        let read = async || Restore::read((archive, bucket), nodes, config, args).await;
         let mut restore = read().await?;
         let Some(survey) = self.preview(&restore, "").await? else { return Ok(()) };
         // A mistake on this node must not fence a cluster.
@@ -304,7 +312,12 @@ impl Steps<'_> {
     async fn rehearse(&self) -> Result<(), String> {
         let Self { args, config, nodes, archive, .. } = self;
         let (head, _) = archive.head().await?.ok_or(NO_BACKUP)?;
-        let restore = rehearsal::plan(choose_unchanged(archive, &head, &args.selection).await?, nodes, config)?;
+        let restore = rehearsal::plan(
+            choose_unchanged(archive, &head, &args.selection).await?,
+            nodes,
+            config,
+            args.keep_expired,
+        )?;
         // The backups of production go on, so each run could choose another one.
         let same_backup = format!("--backup {} ", restore.choice.latest.index);
         let Some(_) = self.preview(&restore, &same_backup).await? else { return Ok(()) };
@@ -358,6 +371,9 @@ impl Steps<'_> {
             return Ok(None);
         }
         file_settings::open_to_everybody(restore, config).map_or(Ok(()), Err)?;
+        if let Some(why) = survey.expiry.as_ref().filter(|_| !args.accept_loss) {
+            return Err(why.clone());
+        }
         if survey.losses.is_empty() || args.accept_loss { Ok(Some(survey)) } else { Err(WOULD_LOSE.to_owned()) }
     }
 

@@ -14,6 +14,7 @@ pub(super) fn plan(
     (choice, backup): (Choice, Backup),
     nodes: &Nodes,
     config: &BrokerConfig,
+    keeps_expired: bool,
 ) -> Result<Restore, String> {
     let old = backup.image()?;
     let hash = digest(&SHA256, format!("{} {:?} {nodes:?}", choice.latest.index, choice.deleted).as_bytes());
@@ -33,6 +34,11 @@ pub(super) fn plan(
     defaults::keep(&mut new, &head.additions.kept_defaults);
     // The nodes share no time of the restore, so what is in the trash does not expire.
     trash::restore(&mut new, &[], i64::MAX)?;
+    if keeps_expired {
+        // For the same reason, no record expires.
+        head.additions.unexpiring = super::expiry::endangered(&new, config, i64::MAX);
+        super::expiry::lift(&mut new, &head.additions.unexpiring);
+    }
     let starts = backup.chains.iter().filter_map(|(id, chain)| Some((*id, chain.tiered?.start)));
     rehearsal::convert(&mut new, random as u32, starts);
     let obstacle = shared_address(&old, nodes, config).map(|address| {

@@ -2,7 +2,7 @@
 
 use super::backup_selection::{earlier_backup, expired_before, when};
 use super::tiered::Manifests;
-use super::{Restore, file_settings};
+use super::{Restore, expiry, file_settings};
 use crate::table::{joined, table};
 use coreline_backup::defaults::{self, Difference};
 use coreline_backup::{Archive, Backup, Details};
@@ -30,6 +30,8 @@ pub(super) struct Survey {
     pub(super) losses: Vec<String>,
     /// The partitions whose manifests name objects that are missing.
     pub(super) lacking_objects: Vec<PartitionId>,
+    /// Why retention makes the restore need a flag.
+    pub(super) expiry: Option<String>,
     /// What else is left out.
     pub(super) notes: Vec<String>,
     warnings: Vec<String>,
@@ -124,17 +126,25 @@ impl Survey {
             let (log, _) = topic_config(config, new, topic);
             (log.deletes && log.retention_ms >= 0).then(|| (log.retention_ms, topic.name.to_string()))
         }));
-        let emptied =
-            self.expiring.iter().filter(|(retention_ms, _)| expires_all(choice.latest.time_ms, **retention_ms));
-        let emptied: Vec<String> = emptied.flat_map(|(_, topics)| topics.clone()).collect();
-        if !emptied.is_empty() {
-            self.warnings.push(format!(
-                "retention deletes ALL records of {} as soon as the nodes start, because the backup is older than retention.ms. \
-                 To keep them, raise log.retention.ms in the files of all nodes. Restore a topic that has its own retention.ms \
-                 with --topic and --set retention.ms=-1",
-                first_few(&emptied)
-            ));
-        }
+        // All nodes of a restore go by the same time, however long they take.
+        let began_ms = if restore.is_rehearsal() { now_ms() } else { restore.plan.time_ms };
+        let age_ms = Some(choice.latest.time_ms).filter(|ms| *ms > 0).map_or(0, |ms| began_ms.saturating_sub(ms));
+        let endangered = self.expiring.iter().filter(|(retention_ms, _)| expiry::is_too_old(age_ms, **retention_ms));
+        let endangered: Vec<String> = endangered.flat_map(|(_, topics)| topics.clone()).collect();
+        self.expiry = (!endangered.is_empty()).then(|| {
+            format!(
+                "retention deletes many or all records of {} as soon as the nodes start, because the backup is older than {} % of \
+                 retention.ms. To keep them, add --keep-expired on all nodes; otherwise add --accept-loss",
+                printable(&first_few(&endangered)),
+                expiry::AGE_PERCENT_MAX
+            )
+        });
+        self.warnings.extend(self.expiry.clone());
+        let lifted = restore.head.additions.unexpiring.iter().filter_map(|id| new.topic_by_id(*id));
+        let lifted: Vec<String> = lifted.map(|topic| topic.name.to_string()).collect();
+        self.warnings.extend((!lifted.is_empty()).then(|| {
+            format!("these topics get retention.ms=-1, and grow until you set it again: {}", lifted.join(", "))
+        }));
     }
 
     fn retention_lines(&self) -> Vec<String> {

@@ -2,16 +2,18 @@
 
 A plain and a tiered topic have 30 records from 2 days ago, and 10 new ones. A third topic keeps its records for 1 ms.
 
-Expected: the plans count the old records, and name the topic that would be empty. With --control, all records are new.
+Expected: the plans count the old records, and name the topic that would be empty. The restore of the cluster refuses until
+--keep-expired lifts that topic's retention. With --control, all records are new.
 """
 
 import json
+import re
 import time
 
 from confluent_kafka import Producer
 from harness.nodes import BINARY, run
 from harness.cases.three_nodes import CONTROL, finish
-from harness.cases.with_backups import BACKUPS, TIERED, after_backups
+from harness.cases.with_backups import BACKUPS, TIERED, after_backups, restore
 from harness.cases.with_store import cli, single
 
 DAY_MS = 86_400_000
@@ -41,6 +43,11 @@ with single(*BACKUPS, "log.retention.check.interval.ms=3600000") as cluster:
     assert code == 0 if CONTROL else code == 1 and "add --accept-loss" in text, text
     for flags in [], ["--rehearse"]:
         text = run(BINARY, "restore", "--config", config, *flags)
-        assert "deletes ALL records of brief as soon" in text and "retention.ms=604800000 at once deletes any records from before" in text, text
+        assert "deletes many or all records of brief as soon" in text and "retention.ms=604800000 at once deletes any records from before" in text, text
+    code, text = cli("restore", "--config", config, "--execute", "--force")
+    assert code == 1 and "add --keep-expired" in text.splitlines()[-1], text
+    restore(cluster, "--keep-expired")
+    lifted = [topic for topic in ("brief", "plain") if re.search(r"(?<!\.)retention\.ms\W+-1\b", cluster.run("topic", "describe", topic))]
+    assert lifted == ["brief"], lifted
     code, text = cli("restore", "--config", config, "--at", now_ms + DAY_MS)
 finish(code != 0 and "in the future" in text, f"--at tomorrow: {text}")
