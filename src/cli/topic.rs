@@ -136,6 +136,9 @@ enum Action {
         /// Also delete internal topics, such as __consumer_offsets with the offsets of all groups.
         #[arg(long)]
         force: bool,
+        /// Delete although a disk is too full to keep the topics in the trash.
+        #[arg(long)]
+        accept_loss: bool,
         #[command(flatten)]
         dry_run: DryRun,
     },
@@ -199,9 +202,12 @@ pub(crate) fn run(args: &TopicArgs) -> Result<String, String> {
         Action::Trash => trash::list(&mut client, args.common.json),
         Action::Undelete(undelete) => trash::undelete(&mut client, &access, undelete, args.common.json),
         Action::Purge(purge) => trash::purge(&mut client, purge, args.common.json),
-        Action::Delete { names, if_exists, force, dry_run } => {
+        Action::Delete { names, if_exists, force, accept_loss, dry_run } => {
             if !force {
                 guards::check_not_internal(names)?;
+            }
+            if !accept_loss {
+                guards::check_room_in_trash(&access, names)?;
             }
             let found = delete(&mut client, names, *if_exists, *dry_run)?;
             if dry_run.is_on {

@@ -23,7 +23,7 @@ mod telemetry;
 pub(crate) mod tiering;
 pub(crate) mod topic_cores;
 mod topic_restore;
-mod trash;
+pub(crate) mod trash;
 mod usage;
 
 pub(crate) use feature_trait::{Call, Feature, Waits};

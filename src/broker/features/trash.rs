@@ -9,12 +9,12 @@ use crate::Shard;
 use crate::disks::space::DiskSpace;
 use crate::metrics::{ShardReport, Steps};
 use crate::net::request_memory::RequestMemory;
-use coreline_cluster::controller::commands::{PurgeReason, TrashEntry};
+use coreline_cluster::controller::commands::{PurgeReason, TrashEntry, stored_trash_ms};
 use coreline_cluster::controller::object_store::may_have_objects;
-use coreline_cluster::controller::{Command, CommandError, Outcome};
-use coreline_cluster::settings::cluster_values;
+use coreline_cluster::controller::{Command, CommandError, Outcome, TopicImage};
+use coreline_cluster::settings::{cluster_values, dynamic_values};
 use coreline_cluster::singleton_tasks::runner;
-use coreline_config::deletion::MIN_FREE_PERCENT;
+use coreline_config::deletion::{MIN_FREE_PERCENT, trash_ms};
 use coreline_formats::ids::PartitionId;
 use coreline_io::{Monotonic, Runtime};
 use coreline_jobs::{Job, Kind};
@@ -44,11 +44,51 @@ struct Candidate {
     is_tiered: bool,
 }
 
+const fn is_worth_purging(bytes: u64, is_tiered: bool, missing_bytes: u64) -> bool {
+    bytes >= WORTH_BYTES_MIN && (!is_tiered || bytes >= missing_bytes / 10)
+}
+
+fn min_free_percent<R: Runtime>(shard: &Shard<R>) -> u64 {
+    shard.config.effective_integer(cluster_values(&shard.image()), MIN_FREE_PERCENT).unsigned_abs()
+}
+
+/// Returns the number and the name of each disk that is nearly full, and the bytes that it lacks.
+async fn nearly_full<R: Runtime>(shard: &Shard<R>) -> Vec<(u16, String, u64)> {
+    let (percent, disks) = (min_free_percent(shard), disk_usage::disks(shard).await);
+    let missing = |space: DiskSpace| (space.size_bytes / 100 * percent).saturating_sub(space.free_bytes);
+    disks.into_iter().map(|(disk, name, space)| (disk, name, missing(space))).filter(|(.., bytes)| *bytes > 0).collect()
+}
+
+async fn bytes_on<R: Runtime>(shard: &Shard<R>, topic: &TopicImage, disk: u16) -> u64 {
+    let is_on_disk = |id| shard.store.several().is_none_or(|own| own.disks.disk_of(id) == Some(disk));
+    disk_usage::replicas(shard, topic, is_on_disk).await.iter().map(|(_, bytes)| bytes).sum()
+}
+
+/// Says why a topic would not stay in the trash if it were deleted now. `None` if it would, or would not go there at all.
+pub(crate) async fn lacks_room<R: Runtime>(shard: &Shard<R>, topic: &TopicImage) -> Option<String> {
+    let image = shard.image();
+    let default_ms = shard.config.trash_ms(dynamic_values(&image, shard.node_id())).max(stored_trash_ms(&image));
+    if topic.internal || trash_ms(&topic.configs).unwrap_or(default_ms) <= 0 {
+        return None;
+    }
+    for (disk, name, missing_bytes) in nearly_full(shard).await {
+        if is_worth_purging(bytes_on(shard, topic, disk).await, may_have_objects(topic), missing_bytes) {
+            return Some(format!(
+                "{} would be purged from the trash at once, because {name} on broker {} has less free space than \
+                 {MIN_FREE_PERCENT}={}",
+                topic.name,
+                shard.node_id(),
+                min_free_percent(shard)
+            ));
+        }
+    }
+    None
+}
+
 /// Returns as few topics as free the missing bytes: the largest first. Most records of a tiered topic take no space on the disk,
 /// so it comes last, and only if it frees at least 10 % of what is missing.
 fn choose(mut candidates: Vec<Candidate>, missing_bytes: u64) -> Vec<TrashEntry> {
-    candidates
-        .retain(|topic| topic.bytes >= WORTH_BYTES_MIN && (!topic.is_tiered || topic.bytes >= missing_bytes / 10));
+    candidates.retain(|topic| is_worth_purging(topic.bytes, topic.is_tiered, missing_bytes));
     candidates.sort_by_key(|topic| (topic.is_tiered, Reverse(topic.bytes)));
     let mut freed_bytes = 0;
     let needed = candidates.into_iter().take(BATCH_MAX).take_while(|topic| {
@@ -167,18 +207,10 @@ impl<R: Runtime> Trash<R> {
         }
     }
 
-    fn min_free_percent(&self) -> u64 {
-        self.shard.config.effective_integer(cluster_values(&self.shard.image()), MIN_FREE_PERCENT).unsigned_abs()
-    }
-
     /// Purges topics from each disk that is nearly full. Returns true if there were any.
     async fn make_room(&self, job: &Job) -> Result<bool, CommandError> {
-        let (percent, mut has_purged) = (self.min_free_percent(), false);
-        for (disk, name, DiskSpace { free_bytes, size_bytes }) in disk_usage::disks(&self.shard).await {
-            let missing_bytes = (size_bytes / 100 * percent).saturating_sub(free_bytes);
-            if missing_bytes == 0 {
-                continue;
-            }
+        let (percent, mut has_purged) = (min_free_percent(&self.shard), false);
+        for (disk, name, missing_bytes) in nearly_full(&self.shard).await {
             let topics = choose(self.candidates_on(disk).await, missing_bytes);
             let count = topics.len();
             if count > 0 {
@@ -186,7 +218,7 @@ impl<R: Runtime> Trash<R> {
                 self.purge(job, topics, reason, &self.evicted).await?;
                 tracing::warn!(
                     topics = count,
-                    free_bytes,
+                    missing_bytes,
                     "purged topics from the trash before they expired, because {name} has less free space than \
                      {MIN_FREE_PERCENT}={percent}"
                 );
@@ -207,7 +239,7 @@ impl<R: Runtime> Trash<R> {
         if cordoned.is_empty() || disks.moves().iter().any(|(id, _)| is_trashed(*id) && is_on_cordoned(*id)) {
             return;
         }
-        let percent = self.min_free_percent();
+        let percent = min_free_percent(&self.shard);
         let spare = others.into_iter().filter(|(_, dir)| dir.trouble(now).is_none()).filter_map(|(disk, dir)| {
             let DiskSpace { free_bytes, size_bytes } = dir.space()?;
             Some((free_bytes.checked_sub(size_bytes / 100 * percent)?, disk))
@@ -227,9 +259,8 @@ impl<R: Runtime> Trash<R> {
     /// Returns the topics in the trash with the space that they take on a disk of this broker.
     async fn candidates_on(&self, disk: u16) -> Vec<Candidate> {
         let (image, mut found) = (self.shard.image(), Vec::new());
-        let is_on_disk = |id| self.shard.store.several().is_none_or(|own| own.disks.disk_of(id) == Some(disk));
         for (topic, trashed) in image.trash() {
-            let bytes = disk_usage::replicas(&self.shard, topic, is_on_disk).await.iter().map(|(_, bytes)| bytes).sum();
+            let bytes = bytes_on(&self.shard, topic, disk).await;
             found.push(Candidate {
                 entry: TrashEntry::of((topic, trashed)),
                 bytes,

@@ -1,7 +1,9 @@
 //! ManageTrash, an API of Coreline: lists the topics in the trash, brings them back, or deletes them permanently.
 
 use super::support::metadata_access::MetadataAccess;
+use crate::Shard;
 use crate::cores::pauses::Pauses;
+use crate::features::trash::lacks_room;
 use coreline_cluster::controller::commands::{PurgeReason, TrashEntry, UndeleteChanges};
 use coreline_cluster::controller::trash::Trashed;
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome, TopicImage};
@@ -11,7 +13,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
 use coreline_formats::protocol::manage_trash::{
-    LIST, ManageTrashRequest, ManageTrashResponse, PURGE, REPLACE, TrashedTopic, UNDELETE,
+    CHECK_ROOM, LIST, ManageTrashRequest, ManageTrashResponse, PURGE, REPLACE, TrashedTopic, UNDELETE,
 };
 use coreline_formats::protocol::topic_name::beginning;
 use coreline_io::Runtime;
@@ -25,13 +27,15 @@ const TIMEOUT_MS: i32 = 25_000;
 type Found<'a> = (&'a TopicImage, &'a Trashed);
 
 pub(super) async fn handle<R: Runtime>(
+    shard: &Shard<R>,
     node: &MetadataAccess<'_, R>,
     request: ManageTrashRequest,
 ) -> ManageTrashResponse {
     let done = match request.action {
         LIST => list(node).await,
         UNDELETE | PURGE | REPLACE => change(node, &request).await,
-        other => invalid(format!("Expected an action from {LIST} to {REPLACE}, got {other}.")),
+        CHECK_ROOM => check_room(shard, node, &request.names).await.map(|()| Vec::new()),
+        other => invalid(format!("Expected an action from {LIST} to {CHECK_ROOM}, got {other}.")),
     };
     match done {
         Ok(mut topics) => {
@@ -53,6 +57,26 @@ async fn list<R: Runtime>(node: &MetadataAccess<'_, R>) -> Result<Vec<TrashedTop
     let seen =
         image.trash().filter(|(_, trashed)| node.rights.sees(Operation::Describe, Resource::Topic(&trashed.name)));
     Ok(Pauses::new(node.runtime).collect(seen.map(|found| row(&image, found))).await)
+}
+
+/// Leaves out the topics that the client may not delete: their deletion fails anyway.
+async fn check_room<R: Runtime>(
+    shard: &Shard<R>,
+    node: &MetadataAccess<'_, R>,
+    names: &[String],
+) -> Result<(), CommandError> {
+    let (image, pauses, mut seen) = (shard.image(), Pauses::new(node.runtime), BTreeSet::new());
+    let may_delete = |resource| node.rights.sees(Operation::Delete, resource);
+    for name in names {
+        if let Some(topic) = image.topic(name).filter(|topic| seen.insert(topic.id))
+            && (may_delete(Resource::Cluster) || may_delete(Resource::Topic(name)))
+            && let Some(why) = lacks_room(shard, topic).await
+        {
+            return Err(CommandError::new(ErrorCode::PolicyViolation, why));
+        }
+        pauses.step().await;
+    }
+    Ok(())
 }
 
 async fn change<R: Runtime>(

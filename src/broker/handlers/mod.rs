@@ -436,9 +436,8 @@ impl<R: Runtime> Handlers<R> {
                 let code = allowed.err().unwrap_or(ErrorCode::CoordinatorNotAvailable);
                 Ok(call.handled(unsupported_groups::refuse(code, request, call.take_body()).map_err(Close::because)?))
             }
-            ApiKey::ManageTrash => {
-                call.respond(manage_trash::handle(&MetadataAccess::of(shard, context), call.decode().await?).await)
-            }
+            ApiKey::ManageTrash => call
+                .respond(manage_trash::handle(shard, &MetadataAccess::of(shard, context), call.decode().await?).await),
             ApiKey::CompactTopic => call.respond(
                 context
                     .audited(audit, call.decode().await?, |asked| compact_topic::handle(shard, context, asked))

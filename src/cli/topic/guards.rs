@@ -4,6 +4,7 @@ use super::NewSetting;
 use crate::record_loss;
 use crate::refusal::refusal;
 use coreline_client::ClusterAccess;
+use coreline_client::trash::lack_of_room;
 use coreline_config::Source;
 use coreline_config::retention::Changes;
 use coreline_connection::Client;
@@ -38,4 +39,9 @@ pub(super) fn check_not_internal(names: &[String]) -> Result<(), String> {
         Some(name) => Err(refusal(&format!("deleting {name} deletes all schemas of the registry"), &["--force"])),
         None => Ok(()),
     }
+}
+
+/// Refuses a deletion that cannot be undone although the trash is on.
+pub(super) fn check_room_in_trash(access: &ClusterAccess, names: &[String]) -> Result<(), String> {
+    lack_of_room(access, names)?.map_or(Ok(()), |why| Err(refusal(&why, &["--accept-loss"])))
 }

@@ -19,11 +19,14 @@ pub const PURGE: i8 = 2;
 /// As [`UNDELETE`], but topics that have taken the names go into the trash in the same step.
 
 pub const REPLACE: i8 = 3;
+/// Changes nothing. It fails with `POLICY_VIOLATION` if one of these existing topics would go to the trash, and this broker would
+/// purge it for lack of space. Release 0.5.0 refuses it as invalid.
+pub const CHECK_ROOM: i8 = 4;
 
 /// Lists the trash, or changes all named topics or none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ManageTrashRequest {
-    /// [`LIST`], [`UNDELETE`], [`PURGE`] or [`REPLACE`].
+    /// [`LIST`], [`UNDELETE`], [`PURGE`], [`REPLACE`] or [`CHECK_ROOM`].
     pub action: i8,
     /// The names that the topics had when they were deleted.
     pub names: Vec<String>,

@@ -70,7 +70,10 @@ fn expiry_and_a_nearly_full_disk_empty_the_trash_and_say_so() {
         let node = Node::start(dir.path(), &settings);
         node.ok(&["topic", "create", "t"], "");
         node.ok(&["produce", "t"], &format!("{}\n", "x".repeat(200_000)));
-        node.ok(&["topic", "delete", "t"], "");
+        if settings == full {
+            assert!(node.fails(&["topic", "delete", "t"], "").contains("add --accept-loss"));
+        }
+        node.ok(&["topic", "delete", "t", "--accept-loss"], "");
         eventually("the topic stays", || node.log().contains(reason).then_some(()));
         assert!(node.fails(&["topic", "undelete", "t"], "").contains("The trash has no topic 't'"));
         eventually("the purge is not counted", || (measured(&node) == counts).then_some(()));

@@ -302,7 +302,7 @@ async fn delete(input: Input) -> Result<Plan, Refusal> {
     let config = &input.app.config;
     let default_ms = config.trash_ms(dynamic_values(&input.image, BrokerId(config.node_id)));
     let loss = if trash_ms(&topic.configs).unwrap_or(default_ms.max(stored_trash_ms(&input.image))) > 0 {
-        "The topic can be recovered from the trash, here or with coreline topic undelete, but only until it is purged."
+        "The topic can be recovered from the trash, here or with coreline topic undelete, but only until it is purged. On a disk that is nearly full, that happens at once."
     } else {
         "A deleted topic cannot be recovered."
     };
