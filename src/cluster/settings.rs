@@ -50,6 +50,7 @@ pub fn topic_config(config: &BrokerConfig, image: &ClusterImage, topic: &TopicIm
         // It must come back with the records that it had.
         (log.retention_ms, log.retention_bytes) = (-1, -1);
     }
+    log.trashed_ms = topic.former_names.last().map(|(_, at_ms)| *at_ms);
     log.topic_name = (topic.name != topic.directory).then(|| topic.name.clone());
     (log, min_in_sync)
 }

@@ -242,6 +242,7 @@ pub fn resolve_topic(
         flush_messages: number("flush.messages"),
         flush_ms: number("flush.ms"),
         is_mirrored: false,
+        trashed_ms: None,
         topic_name: None,
     };
     (config, i32::try_from(number("min.insync.replicas")).unwrap_or(i32::MAX))

@@ -31,7 +31,7 @@ pub(super) struct UndeleteArgs {
     #[arg(long)]
     replace: bool,
     /// Use the name of --as although ACLs that denied access to the old name do not apply to it, or a name to which
-    /// a running group subscribes.
+    /// a running group subscribes, or replace a topic that has another number of partitions.
     #[arg(long)]
     force: bool,
     /// The id of the topic, if the trash has several with its name.
@@ -109,7 +109,7 @@ pub(super) fn list(client: &mut Client, as_json: bool) -> Result<String, String>
     Ok(table(&["TOPIC", "ID", "PARTITIONS", "DELETED", "EXPIRES", "PROBLEMS"], 2..3, &rows))
 }
 
-/// Refuses a name that would lose denials, or that gets another history under a running group.
+/// Refuses a name that would lose denials, or that gets another history under a running group, or other partitions.
 fn check_names(
     client: &mut Client,
     access: &ClusterAccess,
@@ -134,6 +134,21 @@ fn check_names(
         None => args.names.iter().filter(has_namesake).map(String::as_str).collect(),
     };
     objections.extend(running_groups::objection(access, &shared));
+    if !held.is_empty() {
+        let newer = client.metadata(Some(&held.keys().map(String::as_str).collect::<Vec<_>>()))?.topics;
+        let is_meant = |one: &&TrashedTopic| args.names.contains(&one.name) && args.id.is_none_or(|id| id.0 == one.id);
+        for returning in trash.iter().filter(is_meant) {
+            let name = args.new_name.as_ref().unwrap_or(&returning.name);
+            let count = newer.get(name).map(|topic| topic.leaders.len()).filter(|count| *count > 0);
+            objections.extend(count.filter(|count| i32::try_from(*count) != Ok(returning.partitions)).map(|count| {
+                format!(
+                    "{name} would have {} instead of {count}, so its running producers would send keys to the wrong ones \
+                     for minutes. Stop them first",
+                    counted(returning.partitions, "partition")
+                )
+            }));
+        }
+    }
     if objections.is_empty() { Ok(()) } else { Err(refusal(&objections.join("; "), &["--force"])) }
 }
 

@@ -123,6 +123,8 @@ pub struct LogConfig {
     pub flush_ms: i64,
     /// True if the log takes only the batches of a mirror. This follows from the metadata, and is not a setting.
     pub is_mirrored: bool,
+    /// When the topic last went into the trash, if it ever has. This follows from the metadata, too.
+    pub trashed_ms: Option<i64>,
     /// The topic's name, if its directories have another one. This follows from the metadata, too.
     pub topic_name: Option<std::sync::Arc<str>>,
 }
@@ -168,6 +170,7 @@ impl Default for LogConfig {
             flush_messages: i64::MAX,
             flush_ms: i64::MAX,
             is_mirrored: false,
+            trashed_ms: None,
             topic_name: None,
         }
     }

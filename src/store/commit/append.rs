@@ -46,7 +46,8 @@ impl<R: Runtime> Committer<R> {
                         self.space
                             .admit(&spec.topic, Space::BelowReserve)
                             .inspect_err(|_| log.producers.refuse(&accepted.header))?;
-                        let resumes = partition.resumes(log, &accepted.header)?;
+                        let expired_ms = origin.now_ms.saturating_sub(self.options.producer_id_expiration_ms);
+                        let resumes = partition.resumes(log, &accepted.header, expired_ms)?;
                         log.append(&spec, accepted, &origin, txn, resumes)?
                     }
                     Payload::Marker(marker) => log.append_marker(&spec, &marker, &origin)?,

@@ -103,11 +103,19 @@ fn skips(known: Option<&ProducerEntry>, batch: &RecordBatchHeader) -> bool {
 }
 
 impl Partition {
+    /// Returns true if a producer's last batch is older than the topic's time in the trash. That depends on the producer's clock,
+    /// but unlike [`SequenceGaps::was_away`] it outlasts a restart and a move. Producers that have been idle since `expired_ms`
+    /// are forgotten, so old timestamps prove nothing once the deletion is older.
+    fn wrote_before_trash(&self, known: &ProducerEntry, expired_ms: i64) -> bool {
+        let last_ms = known.batches.back().map_or(known.last_timestamp, |last| last.timestamp);
+        self.spec.borrow().config.trashed_ms.is_some_and(|trashed_ms| last_ms.max(expired_ms) <= trashed_ms)
+    }
+
     /// Returns true if a batch is exempt from the check of its sequence number.
     ///
     /// # Errors
     /// `NOT_LEADER_OR_FOLLOWER` for a gap that its producer may still close.
-    pub(crate) fn resumes(&self, log: &Log, batch: &RecordBatchHeader) -> Result<bool, AppendError> {
+    pub(crate) fn resumes(&self, log: &Log, batch: &RecordBatchHeader, expired_ms: i64) -> Result<bool, AppendError> {
         if !batch.is_idempotent() {
             return Ok(false);
         }
@@ -123,7 +131,8 @@ impl Partition {
             }
             let gaps = gaps.get_or_insert_default();
             if gaps.is_real(id, batch.producer_epoch, batch.base_sequence) {
-                return Ok(known.is_some_and(|known| gaps.was_away(log, known, id)));
+                return Ok(known
+                    .is_some_and(|known| gaps.was_away(log, known, id) || self.wrote_before_trash(known, expired_ms)));
             }
             let message = format!("producer {id}: batches before sequence {} are missing", batch.base_sequence);
             Err(AppendError::new(ErrorCode::NotLeaderOrFollower, message))

@@ -4,6 +4,7 @@ use super::harness::*;
 use super::txn::{produce_v, txn_batch};
 use crate::*;
 use coreline_formats::ids::{ProducerEpoch, ProducerId};
+use coreline_formats::log::log_config::LogConfig;
 use coreline_io::Clock;
 use std::time::Duration;
 
@@ -39,5 +40,27 @@ fn an_idle_producer_is_forgotten_without_another_append() {
         assert!(known(&store, 2).await.is_empty());
         let again = store.append(id(0), with_producer(&[3], 8, Some((5, 0, 2))), now()).await.expect("acked");
         assert_eq!(again.base_offset.0, 1_201);
+    });
+}
+
+/// This process has not seen the topic return from the trash.
+#[test]
+fn a_producer_that_wrote_to_a_newer_namesake_continues_after_a_restart() {
+    let (world, node) = world(1);
+    with_store(&world, &node, async |store| {
+        let send = async |number, sequence| {
+            let append = async || store.append(id(0), with_producer(&[number], 8, Some((7, 0, sequence))), LOCAL).await;
+            // A gap counts as real when it is repeated.
+            append().await.is_ok() || append().await.is_ok()
+        };
+        assert!(send(0, 0).await);
+        store.reconfigure(id(0), LogConfig { trashed_ms: Some(NOW + 1), ..small_config() }.into());
+        assert_eq!([send(2, 50).await, send(3, 99).await], [true, false]);
+        // A backfill has old timestamps, too, and must be told of a gap.
+        let late = AppendOrigin { now_ms: NOW + 2 * EXPIRATION.as_millis() as i64, ..LOCAL };
+        store.reconfigure(id(0), LogConfig { trashed_ms: Some(NOW + 10), ..small_config() }.into());
+        for _ in 0..2 {
+            assert!(store.append(id(0), with_producer(&[4], 8, Some((7, 0, 200))), late).await.is_err());
+        }
     });
 }

@@ -60,6 +60,17 @@ fn a_deleted_topic_comes_back_after_a_crash_beside_its_successor() {
 }
 
 #[test]
+fn a_topic_with_other_partitions_is_replaced_only_by_force() {
+    let dir = directory();
+    let node = Node::start(dir.path(), &[A_DAY, NEVER_FULL]);
+    node.ok(&["topic", "create", "t", "--partitions", "2"], "");
+    node.ok(&["topic", "delete", "t"], "");
+    node.ok(&["topic", "create", "t", "--partitions", "3"], "");
+    assert!(node.fails(&["topic", "undelete", "t", "--replace"], "").contains("2 partitions instead of 3"));
+    node.ok(&["topic", "undelete", "t", "--replace", "--force"], "");
+}
+
+#[test]
 fn expiry_and_a_nearly_full_disk_empty_the_trash_and_say_so() {
     let expired = ["coreline.topic.trash.ms=1", NEVER_FULL, metrics::ANY_PORT];
     let full = [A_DAY, "coreline.topic.trash.min.free.percent=100", metrics::ANY_PORT];
