@@ -158,6 +158,7 @@ const BROKER_EDGES: Edges = &[
             "metrics",
             "net",
             "peers",
+            "security/audit",
             "security/password_guard",
             "security/tls",
             "shard",

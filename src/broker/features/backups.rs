@@ -9,8 +9,10 @@ use crate::lease::IN_DOUBT;
 use crate::metrics::{ShardReport, Steps};
 use crate::net::Close;
 use crate::net::request_memory::RequestMemory;
+use crate::security::audit;
 use crate::shard::Shard;
 use bytes::Bytes;
+use coreline_audit::{Action, Changes, Status, Verb};
 use coreline_backup::{
     Archive, BackupState, Call, Cluster, Driver, Ends, Inquiry, Local, LogFacts, Quiet, Report, Schedule, Watcher,
     Worker, decode, defaults, encode,
@@ -37,7 +39,7 @@ use coreline_store::{Isolation, OffsetQuery, ReadRequest};
 use coreline_tiering::Tiers;
 use coreline_tiering::rehearsal::production_of;
 use futures_util::future::{LocalBoxFuture, join, join_all};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::future::pending;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -55,6 +57,8 @@ struct Backups<R: Runtime> {
     brokers: Option<Rc<Brokers<R>>>,
     /// `None` while backups are disabled.
     tasks: RefCell<Option<Rc<Tasks<R>>>>,
+    /// The last request for a backup, which its sender repeats until that is complete.
+    audited: Cell<Option<Inquiry>>,
 }
 
 /// What runs for one schedule.
@@ -92,7 +96,7 @@ pub(super) fn plug<R: Runtime>(host: &ShardHost<R>, transactions: &Rc<Transactio
         let worker = Worker::new(shard.runtime.clone(), Archive::new(tiers.store()), Rc::new(logs));
         Rc::new(Brokers { shard: Rc::clone(&shard), tiers, worker })
     });
-    Rc::new(Backups { shard, brokers, tasks: RefCell::default() })
+    Rc::new(Backups { shard, brokers, tasks: RefCell::default(), audited: Cell::default() })
 }
 
 /// Returns the schedule, as stored for the cluster or else as in the file; `None` if backups are disabled.
@@ -204,7 +208,14 @@ impl<R: Runtime> Feature<R> for Backups<R> {
                 return codec.respond(BackupCallResponse { error_code: code.code(), payload: Bytes::new() });
             }
             if let Some(inquiry) = inquiry {
-                let payload = self.inquire(inquiry).await.encode();
+                let state = self.inquire(inquiry).await;
+                if state.drives && inquiry != Inquiry::Describe && self.audited.replace(Some(inquiry)) != Some(inquiry)
+                {
+                    let mut changes = Changes::default();
+                    changes.add(Action::new(Verb::Update, "cluster", "backup requested"), "", Status::Done, "");
+                    audit::changed(self.shard.audit.as_ref(), &context.actor(), changes);
+                }
+                let payload = state.encode();
                 return codec.respond(BackupCallResponse { error_code: 0, payload });
             }
             let report = match (self.enabled(), decode(&payload)) {

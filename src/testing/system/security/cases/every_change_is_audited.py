@@ -14,6 +14,7 @@ from system.security.audit_events import USERS, Raw, client, find, read, secure,
 from confluent_kafka import Consumer, Producer, TopicPartition
 from harness.nodes import Node
 from harness.cases.three_nodes import BINARY, CONTROL, ONE, Cluster, attempt, finish, run, until, wait_for
+from harness.cases.with_store import attach_store
 
 SOURCE = Path(__file__).parents[4]
 ADMIN = ("admin", USERS["admin"])
@@ -22,6 +23,8 @@ AS_NODE = {"app.rs", "console/transactions/hanging.rs", "sampler.rs"}
 ONE_ITEM = struct.pack(">i", 1)
 
 with Cluster("coreline.audit.enable=true", "coreline.journal.preallocate=off", "coreline.topic.trash.ms=600000", initial_controllers=True) as cluster:
+    attach_store(cluster)
+    cluster.configure("coreline.backup.interval.ms=3600000")
     properties = secure(cluster)
     server, url, wrong, covered = cluster.address(1, 4), f"http://{cluster.address(1, 3)}", [], set()
     until("the log exists", lambda: attempt(BINARY, "audit", "--bootstrap-server", server).returncode == 0)
@@ -71,6 +74,7 @@ with Cluster("coreline.audit.enable=true", "coreline.journal.preallocate=off", "
     step("RenewDelegationToken", "token expiry changed", None, f"kafka-delegation-tokens --renew --renew-time-period -1 --hmac {hmac}")
     step("ExpireDelegationToken", "token removed", None, f"kafka-delegation-tokens --expire --expiry-time-period -1 --hmac {hmac}")
     step("CompactTopic", "compaction started", "orders", lambda: raw.ask(32001, 0, text("orders") + struct.pack(">i?", 0, True)))
+    step("BackupCall", "backup requested", "", "backup create")
     step("MovePartition", "partition moved", "orders", lambda: raw.ask(32003, 0, text("orders") + struct.pack(">ii", 0, 1)))
     to_dir = ONE_ITEM + text(str(cluster[leader].data)) + ONE_ITEM + text("orders") + ONE_ITEM + bytes(4)
     step("AlterReplicaLogDirs", "replica moved", "orders", lambda: raw.ask(34, 1, to_dir))
