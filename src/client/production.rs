@@ -312,6 +312,16 @@ fn nodes(status: &Status) -> Vec<Finding> {
     too_few("brokers", status.brokers.len(), add_broker).into_iter().chain(voters).collect()
 }
 
+fn backups(status: &Status, facts: &Facts) -> Vec<Finding> {
+    if status.cluster_id.starts_with("rehearsal-") && status.cluster_id.contains("-of-") {
+        return vec![finding(
+            "a rehearsal takes no backups",
+            "coreline restore --config server.properties  # without --rehearse",
+        )];
+    }
+    facts.require(&BACKED_UP)
+}
+
 fn certificates(status: &Status) -> Vec<Finding> {
     let all = status.brokers.iter().flat_map(|broker| broker.warnings.iter().map(move |warning| (broker.id, warning)));
     let expiring = all.filter(|(_, (kind, _))| kind == certificate_expiry::WARNING_KIND);
@@ -343,7 +353,7 @@ impl Checklist {
                 ("durability", facts.durability()),
                 ("repair", facts.require(&[REPAIRED])),
                 ("trash", facts.require(&[TRASH])),
-                ("backups", facts.require(&BACKED_UP)),
+                ("backups", backups(status, facts)),
                 ("tls", facts.tls()),
                 ("certificates", certificates(status)),
                 ("authentication", facts.authentication()),

@@ -67,8 +67,8 @@ impl BrokerConfig {
         if lacks_store { Err(format!("{INTERVAL} requires {URL}")) } else { Ok(()) }
     }
 
-    /// Returns the bytes that each shard may hold for the uploads of a backup.
+    /// Returns the bytes that each shard may hold for the uploads of a backup. With a store, backups can begin at any time.
     pub(crate) fn backup_bytes_of_shard(&self) -> u64 {
-        self.backup_interval().map_or(0, |_| (UPLOADS_MAX * OBJECT_BYTES) as u64)
+        if self.has_object_store() { (UPLOADS_MAX * OBJECT_BYTES) as u64 } else { 0 }
     }
 }
