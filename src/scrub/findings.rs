@@ -108,6 +108,10 @@ impl<H: ScrubHost> Findings<H> {
             true
         };
         let failure = self.walk((id, 0), note).await.err().map(|why| format!("it cannot be verified: {why}"));
+        if self.host.is_offline(id) {
+            // Nothing is known of its records, and the disk is reported by itself.
+            return;
+        }
         let (partition, is_corrupt) = (self.host.image().partition_name(id), first.is_some());
         let before = self.get(id);
         match is_corrupt.then(|| in_words(&ranges)).or(failure) {

@@ -35,6 +35,9 @@ pub trait ScrubHost: Host {
     /// See [`coreline_store::PartitionLog::report_corruption`].
     fn report_corruption(&self, id: PartitionId, offset: i64) -> impl Future<Output = ()>;
 
+    /// Returns true if the disk of a replica is offline.
+    fn is_offline(&self, id: PartitionId) -> bool;
+
     /// Returns the bytes of a replica on the disk; 0 if they are unknown.
     fn local_bytes(&self, id: PartitionId) -> impl Future<Output = u64>;
 }

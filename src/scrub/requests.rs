@@ -54,10 +54,12 @@ impl Requests {
             }
             response.replicas += 1;
             response.pending += i64::from(self.current.get() == Some(id) || self.waiting.borrow().contains(&id));
-            if let Some((found, topic)) = findings.get(id).zip(image.topic_by_id(id.topic))
+            let offline = findings.host.is_offline(id).then(|| "it cannot be verified: its disk is offline".to_owned());
+            let found = offline.or_else(|| Some(findings.get(id)?.message.clone()));
+            if let Some((found, topic)) = found.zip(image.topic_by_id(id.topic))
                 && response.findings.len() < FINDINGS_MAX
             {
-                let message = &found.message[..found.message.floor_char_boundary(MESSAGE_BYTES_MAX)];
+                let message = &found[..found.floor_char_boundary(MESSAGE_BYTES_MAX)];
                 response.findings.push(((topic.name.to_string(), id.index.0), message.to_owned()));
             }
             findings.host.runtime().yield_if_due().await;

@@ -71,6 +71,11 @@ impl<R: Runtime> ScrubHost for ShardHost<R> {
         self.shard.call_feature(owner(self, id), Step::Report(id, offset)).await;
     }
 
+    fn is_offline(&self, id: PartitionId) -> bool {
+        let disks = self.shard.store.several().map(|own| &own.disks);
+        disks.is_some_and(|disks| disks.disk_of(id).is_some_and(|disk| !disks.dir(disk).is_online()))
+    }
+
     async fn local_bytes(&self, id: PartitionId) -> u64 {
         self.shard.log_sizes_on(owner(self, id), vec![id]).await.first().map_or(0, |(_, local, _)| *local)
     }

@@ -118,7 +118,9 @@ fn a_disk_is_added_by_a_command_and_its_empty_mount_point_is_not_used() {
     assert_says(&machine.run(&format, 0), "whose disk is missing");
     let node = machine.start();
     assert_eq!(node.values("old"), expected(0..20));
-    assert_says(&text(&node.run(&["status"], "").stdout), "b: offline");
+    assert_says(&text(&node.run(&["log", "scrub", "t"], "").stdout), "its disk is offline");
+    let status = text(&node.run(&["status"], "").stdout);
+    assert!(status.contains("b: offline") && !status.contains("cannot be verified"), "{status}");
     assert_eq!(node.ok(&["topic", "describe", "t"], "").matches("leader -1").count(), 4);
     assert_says(
         &text(&node.run(&["disk", "drain", &machine.path("b").display().to_string()], "").stderr),
