@@ -153,7 +153,7 @@ async fn run_first<R: Runtime>(
     // new partitions, whose records would be dropped.
     let joining = async {
         // Boxed, because most startups never need it.
-        Box::pin(cluster_defaults::adopt(rt, &node, &controller, &handle)).await?;
+        let adopts_later = Box::pin(cluster_defaults::adopt(rt, &node, &controller, &handle)).await?;
         register(&controller, config, &ports).await?;
         // Only now: the registration tells the cluster that this broker was upgraded.
         if !required_levels::are_reached(&handle.image()) {
@@ -162,14 +162,21 @@ async fn run_first<R: Runtime>(
                 .begins("waiting for the feature levels of the previous release; the log names the missing nodes");
         }
         controller.has_required_levels().await;
-        Box::pin(cluster_defaults::check_backups(rt, &node, &handle.image())).await
+        Box::pin(cluster_defaults::check_backups(rt, &node, &handle.image())).await.map(|()| adopts_later)
     };
-    match unless_stopped(&ctx, joining).await {
+    let adopts_later = match unless_stopped(&ctx, joining).await {
         Some(registered) => registered?,
         None => {
             controller.shutdown().await;
             return Ok(());
         }
+    };
+    if adopts_later {
+        let (own, node, handle, stop) = (rt.clone(), node.clone(), handle.clone(), ctx.shutdown.clone());
+        rt.spawn(TaskGroup::Background, "defaults of the cluster", async move {
+            let (adopting, stopped) = (cluster_defaults::adopt_later(&own, &node, &handle), stop.requested());
+            futures_util::future::select(std::pin::pin!(adopting), std::pin::pin!(stopped)).await;
+        });
     }
     connect_http_side(&node);
     observed.endpoint.begins("replaying the journals");

@@ -21,7 +21,7 @@ use coreline_config::{BrokerConfig, Endpoint};
 use coreline_formats::ids::BrokerId;
 use coreline_io::{IoErrorKind, IoResult, Runtime, TaskGroup, within};
 use futures_util::future::join_all;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,6 +33,8 @@ const RESPONSE_WITHIN: Duration = Duration::from_secs(3);
 const LEADER_WITHIN: Duration = Duration::from_secs(10);
 /// The pause before brokers or controllers are asked again.
 const RETRY: Duration = Duration::from_millis(250);
+/// The pause between two looks for brokers that have returned.
+const LATER: Duration = Duration::from_secs(1);
 
 /// Takes over what the broker has got when it joined.
 pub(super) async fn recall<R: Runtime>(rt: &R, config: &BrokerConfig) -> Result<(), ServerError> {
@@ -80,16 +82,17 @@ fn log_inherited<'a>(config: &BrokerConfig, keys: impl Iterator<Item = &'a Strin
     }
 }
 
-/// See the [module](self). Does nothing if the broker has served before.
+/// See the [module](self). Does nothing if the broker has served before. Returns true if it must start before any other broker has
+/// responded, and [adopt later](adopt_later).
 pub(super) async fn adopt<R: Runtime>(
     rt: &R,
     node: &Node,
     controller: &Controller<R>,
     handle: &ControllerHandle,
-) -> Result<(), ServerError> {
+) -> Result<bool, ServerError> {
     let (config, me) = (&node.config, BrokerId(node.config.node_id));
     if config.quorum.is_alone() || controller.directory().properties().broker_epoch.is_some() {
-        return Ok(());
+        return Ok(false);
     }
     let (path, mut told) = (config.data_dir.join(FILE), String::new());
     let (image, others) = loop {
@@ -100,11 +103,12 @@ pub(super) async fn adopt<R: Runtime>(
                 if !others.is_empty() || problems.is_empty() {
                     break (image, others);
                 }
-                if !must_wait(&image, me) || rt.read_file(&path).await.is_ok() {
+                let is_waived = rt.read_file(&path).await.is_ok();
+                if !must_wait(&image, me) || is_waived {
                     tracing::info!(
                         "no other broker responds, so this one starts with its own retention and durability"
                     );
-                    return Ok(());
+                    return Ok(image.topic_count() > 0 && !is_waived);
                 }
                 format!(
                     "no other broker has told its defaults for retention and durability ({}). To start without them, \
@@ -123,12 +127,39 @@ pub(super) async fn adopt<R: Runtime>(
     let Admitted { taken, warning } =
         shared_defaults::admit(config, dynamic_values(&image, me), &others).map_err(refused)?;
     warning.iter().for_each(|warning| tracing::warn!("{warning}"));
+    keep(rt, config, &taken).await.map(|()| false).map_err(|error| data_dir_error(config, &error))
+}
+
+/// Logs and saves what the broker has just taken over.
+async fn keep<R: Runtime>(rt: &R, config: &BrokerConfig, taken: &BTreeMap<String, String>) -> IoResult<()> {
     if taken.is_empty() {
         return Ok(());
     }
     log_inherited(config, taken.keys());
-    let file = shared_defaults::encode(&config.inherit(BTreeMap::new()));
-    save(rt, config, &file).await.map_err(|error| data_dir_error(config, &error))
+    save(rt, config, &shared_defaults::encode(&config.inherit(BTreeMap::new()))).await
+}
+
+/// Takes over the defaults of the other brokers as they return, until all have told theirs. It refuses nothing, because the broker
+/// serves by now; `coreline status` names what still differs.
+pub(super) async fn adopt_later<R: Runtime>(rt: &R, node: &Node, handle: &ControllerHandle) {
+    let (config, me) = (&node.config, BrokerId(node.config.node_id));
+    let mut told = BTreeSet::from([me]);
+    while handle.image().brokers.keys().any(|id| !told.contains(id)) {
+        rt.sleep(LATER).await;
+        let image = handle.image();
+        if !image.brokers.keys().any(|id| !told.contains(id) && image.is_active(*id)) {
+            continue;
+        }
+        let (others, _) = ask_brokers(rt, node, &image).await;
+        told.extend(others.keys().copied().map(BrokerId));
+        let own = BrokerDefaults::of(config, dynamic_values(&image, me));
+        let taken = own.and_then(|own| shared_defaults::join(own, &others)).unwrap_or_default();
+        config.inherit(taken.clone());
+        while let Err(error) = keep(rt, config, &taken).await {
+            tracing::warn!("failed to save the defaults of the cluster; will retry: {error}");
+            rt.sleep(LEADER_WITHIN).await;
+        }
+    }
 }
 
 /// Refuses a node that would drop a protection of its cluster. No other node is asked, because this one may be the first to start.

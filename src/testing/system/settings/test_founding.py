@@ -1,6 +1,7 @@
 """The first startups of a cluster, on real nodes."""
 
 import re
+import shutil
 import signal
 from pathlib import Path
 
@@ -51,3 +52,20 @@ def test_a_certificate_that_other_nodes_would_reject_is_refused(home, binary):
 def test_a_node_leaves_no_zombies(node):
     ignored = re.search(r"SigIgn:\s+(\w+)", Path(f"/proc/{node.pid}/status").read_text())[1]
     assert int(ignored, 16) >> (signal.SIGCHLD - 1) & 1
+
+
+@pytest.mark.rotating
+def test_a_replacement_that_starts_alone_inherits_the_retention_later(home, binary):
+    with Cluster(home, *SMALL, controllers=(1,), brokers=(2, 3)) as cluster:
+        cluster[2].configure("log.retention.hours=-1")
+        cluster.format(*cluster.ids)
+        cluster.start(*cluster.ids)
+        cluster.run("topic", "create", "orders")
+        for n in 2, 3:
+            cluster.stop(n)
+        shutil.rmtree(cluster[3].data)
+        cluster.format(3)
+        cluster.start(3)
+        cluster.start(2)
+        inherited = cluster[3].data / "cluster-defaults.properties"
+        until("broker 3 has the retention", lambda: inherited.exists() and "log.retention.ms=-1" in inherited.read_text(), 60)
