@@ -61,7 +61,6 @@ pub fn in_sync_settings(config: &BrokerConfig, image: &ClusterImage, topic: &Top
 }
 
 /// Returns true while `coreline restore --topic` has not completed a topic.
-
 #[inline]
 pub fn is_restoring(topic: &TopicImage) -> bool {
     topic.has_restore_mark && !topic.internal

@@ -15,7 +15,6 @@ use crate::owner::{Incarnation, Owner, take_over_by};
 use crate::shard::Tiers;
 use coreline_cluster::controller::object_store::restore_of;
 use coreline_cluster::controller::object_store::{CHOSEN_LOCATIONS, replaces_location};
-use coreline_formats::ids::PartitionId;
 use coreline_io::Runtime;
 use coreline_io::objects::{ObjectError, Version};
 use std::cell::Cell;
@@ -142,22 +141,13 @@ impl<R: Runtime> Tiers<R> {
                 return Ok(false);
             }
             for id in partitions {
-                if self.has_contents(id).await? && !self.may_have_deleted(id).await? {
+                if self.has_contents(id).await? {
                     return Ok(false);
                 }
             }
         }
         self.proof.is_recognised.set(true);
         Ok(true)
-    }
-
-    /// Returns true if a partition may be of a topic that this cluster has deleted. Earlier releases did not record
-    /// that. It only keeps the cluster from disowning its store: the objects stay, and are reported.
-    async fn may_have_deleted(&self, id: PartitionId) -> Result<bool, TierError> {
-        match self.bucket.manifest(id).await {
-            Err(TierError::Corrupt(_)) => Ok(false),
-            stored => Ok(stored?.is_some_and(|(manifest, _)| manifest.metadata_index < self.logs.metadata_index())),
-        }
     }
 
     /// Checks that this broker sees the cluster's store, that this incarnation owns it, and that it enforces conditional writes.

@@ -104,7 +104,7 @@ fn a_cluster_without_a_backup_says_so() {
         let driver = world.driver(0);
         drop(world.rt.spawn(TaskGroup::Background, "driver", async move { driver.run().await }));
         world.rt.sleep(5 * SECOND).await;
-        assert_eq!(world.problem(), "no complete backup is known: plain-0: it has no leader");
+        assert_eq!(world.problem(), "no complete backup is known: plain-0 cannot be copied: it has no leader");
         world.elect(id("plain", 0));
         world.rt.sleep(2 * SECOND).await;
         assert!(world.problem().is_empty() && !world.whole(world.head().await.latest).await.is_partial());

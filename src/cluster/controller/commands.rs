@@ -221,7 +221,7 @@ pub enum Election {
     /// for it: older versions do not know it.
     WithRoom,
     /// Another in-sync replica leads in the place of this broker, which cannot read records that a replica lacks. The broker
-    /// itself asks for it. Older versions refuse it.
+    /// itself asks for it.
     InPlaceOf(BrokerId),
 }
 
@@ -241,7 +241,7 @@ pub enum Command {
         /// The topics to delete.
         topics: Vec<TopicRef>,
     },
-    /// Delete topics, into the trash where the settings say so. Only sent from level 1 of `coreline.format.version` on.
+    /// Delete topics, into the trash where the settings say so.
     TrashTopics {
         /// The topics to delete.
         topics: Vec<TopicRef>,
@@ -367,7 +367,7 @@ pub enum Command {
         log_ends: LogEnds,
     },
     /// As [`Self::LoseRecords`], after the disk of these replicas was replaced: the broker leaves them even if no other
-    /// replica can lead. Older versions refuse it.
+    /// replica can lead.
     LoseReplicas {
         /// Node id of the broker.
         broker: BrokerId,
@@ -376,7 +376,7 @@ pub enum Command {
         /// The partitions.
         partitions: Vec<PartitionId>,
     },
-    /// Treat a broker as stalled in these partitions only, because the disk of its replicas hangs. Older versions refuse it.
+    /// Treat a broker as stalled in these partitions only, because the disk of its replicas hangs.
     DemoteReplicas {
         /// Node id of the broker.
         broker: BrokerId,
@@ -400,7 +400,7 @@ pub enum Command {
     /// controller asks for this.
     DemoteBrokers,
     /// An eligible replica reports its logs of partitions without a leader, which get one if enough candidates have reported.
-    /// The caller notes the reports in [`Context::comparison`] first. Older versions refuse it, and never wait for it.
+    /// The caller notes the reports in [`Context::comparison`] first.
     ReportLogs {
         /// Node id of the broker.
         broker: BrokerId,
@@ -415,7 +415,7 @@ pub enum Command {
         /// The partitions.
         partitions: Vec<PartitionId>,
     },
-    /// A follower has committed records that its leaders lack, and does not remove them. Older versions refuse it.
+    /// A follower has committed records that its leaders lack, and does not remove them.
     RefuseTruncations {
         /// Node id of the follower.
         broker: BrokerId,
@@ -425,7 +425,7 @@ pub enum Command {
         refusals: Vec<RefusedTruncation>,
     },
     /// Begin new leader epochs, with the same leader. It has removed batches that its followers may have, and must not reuse
-    /// their offsets in the same epoch. Only sent from level 1 of `coreline.replication.version` on.
+    /// their offsets in the same epoch.
     RenewLeaderEpochs {
         /// Node id of the leader.
         leader: BrokerId,
@@ -450,7 +450,7 @@ pub enum Command {
         /// The new shard.
         to: u16,
     },
-    /// As [`Command::MovePartition`], for one of several replicas. Only sent from level 2 of `coreline.replication.version` on.
+    /// As [`Command::MovePartition`], for one of several replicas.
     MoveReplica {
         /// The partition.
         partition: PartitionId,
@@ -485,7 +485,7 @@ pub enum Command {
     },
     /// Change ACLs, credentials, quotas or delegation tokens.
     Security(SecurityCommand),
-    /// Give the balancer a task, or carry out its decisions. Older versions refuse it.
+    /// Give the balancer a task, or carry out its decisions.
     Balance {
         /// What to do.
         command: BalanceCommand,
@@ -494,26 +494,25 @@ pub enum Command {
         /// Check the command without carrying it out.
         validate_only: bool,
     },
-    /// Change the mirror with this name. Older versions refuse it.
+    /// Change the mirror with this name.
     Mirror(String, MirrorCommand),
-    /// Give the cluster a [lineage](super::object_store::ObjectStoreImage::lineage) unless it has one. Older versions refuse it.
+    /// Give the cluster a [lineage](super::object_store::ObjectStoreImage::lineage) unless it has one.
     IdentifyObjectStore {
         /// The [location](super::object_store::ObjectStoreImage::location) that a broker has found in its object store.
         location: Option<u64>,
     },
-    /// Create the topic of the audit log, or set its retention. Only sent from level 1 of `coreline.format.version` on.
+    /// Create the topic of the audit log, or set its retention.
     PrepareAuditLog(AuditLogSettings),
-    /// A broker has no files of these [departed replicas](super::departed_replicas). Older versions have none.
+    /// A broker has no files of these [departed replicas](super::departed_replicas).
     ForgetDepartures(BrokerId, Vec<super::departed_replicas::Departure>),
-    /// Notes the keys of a node, and takes the next step of the [encryption](super::credential_encryption) that they allow. Only
-    /// sent from level 1 of `coreline.format.version` on.
+    /// Notes the keys of a node, and takes the next step of the [encryption](super::credential_encryption) that they allow.
     UpdateEncryption {
         /// The node that asks.
         node: BrokerId,
         /// Its keys.
         keys: coreline_security::keyring::KeyIds,
     },
-    /// Sets a default of the cluster, unless it has one with this name. Older versions do not know this command.
+    /// Sets a default of the cluster, unless it has one with this name.
     AddDefault {
         /// The name of the setting.
         name: String,

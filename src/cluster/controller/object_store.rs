@@ -161,7 +161,7 @@ pub(super) mod tests {
             identify(&image, found, || random).into_iter().for_each(|record| image.apply(&record));
             assert_eq!((image.object_store.lineage, image.object_store.location), (Some(7), expected));
         }
-        assert_eq!(ClusterImage::from_records(1, &image.to_records()), image);
+        assert_eq!(ClusterImage::from_records(0, &image.to_records()), image);
     }
 
     #[test]

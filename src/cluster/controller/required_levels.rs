@@ -102,7 +102,7 @@ pub fn refusal(image: &ClusterImage) -> Option<CommandError> {
 pub const fn keeps_cluster_running(command: &Command) -> bool {
     matches!(
         command,
-        Command::AllocateProducerIds { .. }
+        Command::AllocateProducerIds
             | Command::RegisterBroker { .. }
             | Command::UnregisterBroker { .. }
             | Command::Heartbeat { .. }

@@ -53,7 +53,7 @@ pub enum SecurityChange {
     },
     /// The cluster got its secret about users who do not exist.
     UnknownUsersSecret(Secret),
-    /// A user has joined or left a role, from level 1 of [`FORMAT_VERSION`](super::features::FORMAT_VERSION) on.
+    /// A user has joined or left a role.
     Membership {
         /// The role.
         role: String,

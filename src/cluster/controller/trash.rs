@@ -1,5 +1,4 @@
-//! The trash, as the metadata hold it. Nothing of it is recorded below level 1 of
-//! [`FORMAT_VERSION`](super::features::FORMAT_VERSION).
+//! The trash, as the metadata hold it.
 //!
 //! A topic in the trash is an ordinary topic under a name that no client can use. It keeps its id, replicas, leaders and settings,
 //! so replication, repairs, decommissioning, tiering and backups need not know about the trash.

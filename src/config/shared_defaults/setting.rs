@@ -23,7 +23,6 @@ enum Safer {
 }
 
 /// The settings that decide which records are deleted, and how durable records are.
-
 const SAFER: [(&str, Safer); 17] = [
     ("log.retention.ms", Safer::Higher),
     ("log.retention.bytes", Safer::Higher),

@@ -17,7 +17,6 @@ pub const UNDELETE: i8 = 1;
 /// The action that deletes topics permanently.
 pub const PURGE: i8 = 2;
 /// As [`UNDELETE`], but topics that have taken the names go into the trash in the same step.
-
 pub const REPLACE: i8 = 3;
 /// Changes nothing. It fails with `POLICY_VIOLATION` if one of these existing topics would go to the trash, and this broker would
 /// purge it for lack of space. Release 0.5.0 refuses it as invalid.

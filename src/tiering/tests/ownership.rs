@@ -36,22 +36,6 @@ fn an_empty_cluster_with_the_same_id_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn below_the_feature_level_a_cluster_keeps_its_store_when_it_has_deleted_its_only_tiered_topic() {
-    let single = Single::new(1, 0..16, small_options());
-    single.bucket.borrow_mut().objects.remove("owner");
-    let objects = single.data_keys();
-    for (index, is_own) in [(0, false), (1000, true)] {
-        let broker = empty_broker();
-        broker.identity.set(Identity::default());
-        broker.view.set(View { index, ..broker.view.get() });
-        let restarted = single.join(&broker);
-        assert_eq!(single.world.block_on(restarted.tiers.check()).is_ok(), is_own);
-        restarted.clean_up_for(30);
-        assert!(has_all(&single, &objects));
-    }
-}
-
-#[test]
 fn an_empty_cluster_recognises_a_backup_without_tiered_topics() {
     let single = Single::new(0, [], small_options());
     let broker = empty_broker();

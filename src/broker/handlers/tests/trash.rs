@@ -312,15 +312,6 @@ fn protection_survives_a_request_that_replaces_all_settings() {
 }
 
 #[test]
-fn a_node_with_a_trash_deletes_nothing_while_the_cluster_cannot_have_one() {
-    let node = Node::start(1, WITH_TRASH);
-    node.world.block_on(async {
-        node.create("t", 1, &[]).await;
-        assert_eq!(delete(&mut node.connect().await).await, E::PolicyViolation);
-    });
-}
-
-#[test]
 fn a_repeated_setting_is_refused_before_any_topic_is_looked_up() {
     let node = Node::start(1, WITH_TRASH);
     node.world.block_on(async {
