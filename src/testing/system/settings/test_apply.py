@@ -193,6 +193,10 @@ def test_an_export_of_kafka_is_applied_here(node, home, request):
     until("Kafka matches the file", lambda: apply(source, changed, "--prune", "--dry-run").returncode == 0)
     assert sorted(there("topic list").split()) == ["new", "no", "orders"]
 
+    there("setting set min.insync.replicas=2")
+    part = until("the export has the inherited value", lambda: "min.insync.replicas: 2" in (text := there("export --prefix orders")) and text)
+    assert must(apply(source, part, "--dry-run")) == "The cluster matches the file.\n"
+
 
 @pytest.mark.long(minutes=2)
 def test_a_killed_run_with_5000_topics_is_repeated(node, home):
