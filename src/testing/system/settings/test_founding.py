@@ -1,5 +1,6 @@
 """The first startups of a cluster, on real nodes."""
 
+import json
 import re
 import shutil
 import signal
@@ -7,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.nodes import Cluster, until
+from harness.nodes import BINARY, Cluster, attempt, until
 
 SMALL = ["coreline.cores=1", "coreline.journal.bytes=16777216", "coreline.journal.preallocate=off"]
 
@@ -22,7 +23,12 @@ def test_the_first_broker_of_dedicated_controllers_does_not_choose_the_store_alo
         cluster.start(1, 2, 3, 4)
         until("broker 4 has tried its store", lambda: "seen by only 1 of 3 brokers" in cluster[4].output(), 60)
         cluster.start(5, 6)
-        until("broker 4 is the one that is wrong", lambda: "does not see the cluster's object store" in cluster[4].output())
+
+        def elsewhere():
+            status = json.loads(attempt(BINARY, "status", "--json", "--bootstrap-server", cluster.servers).stdout)
+            return {job["broker"] for job in status["stuck_jobs"] if "does not see the cluster's object store" in job["message"]}
+
+        assert until("a broker is reported", elsewhere, 60, 1) == {4}
 
 
 @pytest.mark.rotating
