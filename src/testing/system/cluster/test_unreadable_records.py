@@ -25,6 +25,10 @@ def result(node, *words):
     return done.returncode, done.stdout + done.stderr
 
 
+def initializes(node, transactional_id):
+    return attempt("kafka-transactions", "--bootstrap-server", node.address, "forceTerminateTransaction", "--transactionalId", transactional_id).returncode == 0
+
+
 def offsets(node, group):
     return [(row["partition"], row["offset"]) for row in json.loads(node.run("group", "describe", group, "--json"))]
 
@@ -35,8 +39,7 @@ def test_an_unreadable_record_fails_only_its_own_id_until_it_is_discarded(node):
     node.run("topic", "create", "orders", "--partitions", 2)
     for group in "billing", "audit":
         node.run("group", "reset", group, "--topic", "orders", "--to-earliest", "--execute")
-    terminate = ("kafka-transactions", "--bootstrap-server", node.address, "forceTerminateTransaction", "--transactionalId")
-    assert attempt(BINARY, *terminate, "payments").returncode == 0
+    assert initializes(node, "payments")
     store(node, "__consumer_offsets", b"\0\1" + text("billing") + text("orders") + bytes(4), b"\0\4short")
     store(node, "__consumer_offsets", b"\0\1\0", b"no group")
     store(node, "__consumer_offsets", b"\0\x63", b"an unknown type")
@@ -48,9 +51,9 @@ def test_an_unreadable_record_fails_only_its_own_id_until_it_is_discarded(node):
     until("status names all three", lambda: all(each in result(node, "status")[1] for each in advice))
     assert result(node, "status")[0] == 1
     assert result(node, "group", "describe", "billing")[0] == 1
-    assert result(node, "transaction", "describe", "payments")[0] == 1
+    assert not initializes(node, "payments")
     assert offsets(node, "audit") == [(0, 0), (1, 0)]
-    assert attempt(BINARY, *terminate, "refunds").returncode == 0
+    assert initializes(node, "refunds")
 
     assert "would discard the offset in orders-0" in node.run("group", "discard", "billing", "--dry-run")
     assert result(node, "group", "discard", "audit")[0] == 1
@@ -60,8 +63,8 @@ def test_an_unreadable_record_fails_only_its_own_id_until_it_is_discarded(node):
         if is_restarted:
             node.stop()
             node.start()
-        assert offsets(node, "billing") == [(1, 0)]
-        assert attempt(BINARY, *terminate, "payments").returncode == 0
+        assert offsets(node, "billing") == [(0, None), (1, 0)]
+        assert initializes(node, "payments")
         assert result(node, "status")[0] == 0
 
 

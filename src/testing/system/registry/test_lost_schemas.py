@@ -1,25 +1,31 @@
 """Schema ids whose records are gone: none is returned to a producer, or given to another schema."""
 
 import json
+import re
 
 import pytest
 import requests
 
-from harness.nodes import until
+from harness.nodes import attempt, until
+
+
+def address(node):
+    return re.findall(r" http=(\S+)", node.output())[-1]
 
 
 def register(cluster, node, subject, kind):
-    url = f"http://{cluster.address(node, 3)}/subjects/{subject}/versions"
+    url = f"http://{address(cluster[node])}/subjects/{subject}/versions"
     return requests.post(url, json={"schema": json.dumps(kind)}, timeout=60).json().get("id")
 
 
-def schema(cluster, node, number):
-    return requests.get(f"http://{cluster.address(node, 3)}/schemas/ids/{number}", timeout=60).json().get("schema")
+def status_of_id(cluster, node, number):
+    return requests.get(f"http://{address(cluster[node])}/schemas/ids/{number}", timeout=60).status_code
 
 
 @pytest.mark.rotating
+@pytest.mark.settings("coreline.http.listener=127.0.0.1:0")
 def test_the_registry_reads_anew_after_an_unclean_election(cluster):
-    settings = ["cleanup.policy=compact", "min.insync.replicas=1", "unclean.leader.election.enable=true"]
+    settings = ["cleanup.policy=compact", "min.insync.replicas=1"]
     cluster.run("topic", "create", "_schemas", "--partitions", 1, "--replication-factor", 1, *(f"--config={each}" for each in settings))
     cluster.run("reassignment", "start", "_schemas-0=1,2")
 
@@ -32,6 +38,7 @@ def test_the_registry_reads_anew_after_an_unclean_election(cluster):
     assert until("a registration", lambda: register(cluster, 3, "lost", "long")) == 2
     cluster.kill(1)
     cluster.start(2)
-    until("node 2 leads", lambda: partition()["leader"] == 2)
-    until("node 3 has forgotten the lost schema", lambda: schema(cluster, 3, 2) is None)
+    elect = ("kafka-leader-election", "--bootstrap-server", cluster.address(3), "--election-type", "unclean", "--topic", "_schemas", "--partition", 0)
+    until("node 2 leads", lambda: attempt(*elect).returncode == 0 and partition()["leader"] == 2)
+    until("node 3 has forgotten the lost schema", lambda: status_of_id(cluster, 3, 2) == 404)
     assert until("a registration", lambda: register(cluster, 3, "new", "string")) == 3
