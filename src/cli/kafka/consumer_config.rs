@@ -26,6 +26,7 @@ pub(super) struct ConsumerConfig {
     /// The time between two commits; `None` commits nothing.
     commit_interval: Option<Duration>,
     creates_topic: bool,
+    excludes_internal: bool,
 }
 
 impl ConsumerConfig {
@@ -49,6 +50,7 @@ impl ConsumerConfig {
             partition_bytes: config.take_number("max.partition.fetch.bytes")?.unwrap_or(PARTITION_BYTES),
             session_timeout_ms: config.take_number("session.timeout.ms")?.unwrap_or(SESSION_TIMEOUT_MS),
             commit_interval: commits.then_some(interval),
+            excludes_internal: config.take_bool("exclude.internal.topics")?.unwrap_or(true),
             creates_topic: config.take_bool("allow.auto.create.topics")?.unwrap_or(true),
         };
         config.finish(Part::Consumer)?;
@@ -84,6 +86,11 @@ impl ConsumerConfig {
         topic: Option<&str>,
         include: Option<&str>,
     ) -> Result<Topics, String> {
+        if topic.is_none() && !self.excludes_internal {
+            let why =
+                "exclude.internal.topics=false would change the result, but --include never matches internal topics";
+            return Err(format!("{why}: name one with --topic, or remove that setting"));
+        }
         let Some(topic) = topic else { return Topics::matching(include.unwrap_or_default()) };
         if self.creates_topic {
             leaders.create_if_missing(topic)?;

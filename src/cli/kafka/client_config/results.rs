@@ -36,7 +36,6 @@ const SETTINGS: &[Row] = &[
     (Part::Consumer, "auto.offset.reset", &[]),
     (Part::Consumer, "enable.auto.commit", &["true"]),
     (Part::Consumer, "allow.auto.create.topics", &["true"]),
-    (Part::Consumer, "exclude.internal.topics", &["true"]),
     (Part::Consumer, "interceptor.classes", &[]),
     (Part::Consumer, "key.deserializer", DESERIALIZERS),
     (Part::Consumer, "value.deserializer", DESERIALIZERS),

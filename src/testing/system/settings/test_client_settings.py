@@ -1,10 +1,12 @@
 """What commands do with the settings of a client."""
 
+import pytest
 from confluent_kafka import Producer
 
 from harness.nodes import BINARY, attempt, must
 
 
+@pytest.mark.rotating
 def test_consumers_honour_or_refuse_what_changes_the_result(node, home):
     def with_settings(settings, *words):
         (home / "client.properties").write_text(settings)
@@ -30,7 +32,10 @@ def test_consumers_honour_or_refuse_what_changes_the_result(node, home):
         (consume("isolation.level=read_committed", "--share", "jobs"), "cannot honour"),
         (with_settings("transactional.id=pay", "kafka-console-producer", "--topic", "orders"), "cannot honour"),
         (with_settings("isolation.level=read_committed", "kafka-console-share-consumer", "--topic", "orders"), "cannot honour"),
+        (with_settings("exclude.internal.topics=false", "kafka-console-consumer", "--include", ".*"), "never matches internal topics"),
     ]:
         assert done.returncode == 1 and expected in done.stderr, done
+    first = ("kafka-console-consumer", "--topic", "orders", "--from-beginning", "--max-messages", 1)
+    assert must(with_settings("exclude.internal.topics=false", *first)) == "first\n"
     with_settings("allow.auto.create.topics=false", "kafka-console-consumer", "--topic", "ordres", "--timeout-ms", 200)
     assert "ordres" not in must(with_settings("group.id=app\ntransactional.id=pay", "topic", "list"))
