@@ -1,8 +1,11 @@
 //! The records that cannot be decoded. All replicas have them, so no repair helps. Each fails its subject until a later record
 //! replaces it, or an operator discards it. One about a context fails the changes in that context.
+//!
+//! Other registries have given one id to two schemas. The second one is reported and discarded in the same way, but it is known
+//! to be a version that cannot be served, so the rest of its subject goes on.
 
 use super::{Log, Registry};
-use crate::records::{HighestId, Key, shown};
+use crate::records::{HighestId, Key, SchemaValue, parse_value, shown};
 use crate::schema::{RestError, SchemaId};
 use crate::subject;
 use coreline_formats::log::schema_ids::RegistryTrouble;
@@ -12,12 +15,21 @@ use std::sync::Arc;
 /// See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Unreadable {
-    /// By subject or context, and key: what is wrong, and the schema id if that can be read. No entry is empty.
-    records: BTreeMap<Arc<str>, BTreeMap<Key, (String, Option<SchemaId>)>>,
+    /// By subject or context, and key. No entry is empty.
+    records: BTreeMap<Arc<str>, BTreeMap<Key, Fault>>,
     /// The keys that cannot be read themselves, with what is wrong.
     keys: BTreeMap<Vec<u8>, String>,
     /// Those that this cluster's local log has deleted. Other logs may be read later, and cannot be changed.
     discarded: BTreeSet<Vec<u8>>,
+}
+
+#[derive(Debug)]
+struct Fault {
+    why: String,
+    /// The schema id, if that can be read.
+    id: Option<SchemaId>,
+    /// True if nothing is wrong but that the id belongs to another schema.
+    is_clash: bool,
 }
 
 fn id_in(value: &[u8]) -> Option<SchemaId> {
@@ -39,8 +51,10 @@ impl Unreadable {
             key => key.subject().map_or(subject::DEFAULT, |subject| subject),
         };
         if let Some(why) = why {
-            let id = value.filter(|_| matches!(key, Key::Schema(_))).and_then(id_in);
-            self.records.entry(scope.into()).or_default().insert(key.clone(), (why.clone(), id));
+            let schema = value.filter(|_| matches!(key, Key::Schema(_)));
+            let is_clash = schema.is_some_and(|value| parse_value::<SchemaValue>(value).is_ok_and(|it| it.id.0 >= 0));
+            let fault = Fault { why: why.clone(), id: schema.and_then(id_in), is_clash };
+            self.records.entry(scope.into()).or_default().insert(key.clone(), fault);
         } else if let Some(records) = self.records.get_mut(scope) {
             records.remove(key);
             if records.is_empty() {
@@ -51,8 +65,8 @@ impl Unreadable {
 
     /// Fails if a subject or a context has such a record.
     pub(crate) fn check(&self, scope: &str) -> Result<(), RestError> {
-        let first = self.records.get(scope).and_then(|records| records.values().next());
-        first.map_or(Ok(()), |(why, _)| Err(refusal(scope, why)))
+        let first = self.records.get(scope).and_then(|records| records.values().find(|fault| !fault.is_clash));
+        first.map_or(Ok(()), |fault| Err(refusal(scope, &fault.why)))
     }
 
     /// Fails if such a record has this schema id.
@@ -60,14 +74,15 @@ impl Unreadable {
         let in_context =
             self.records.iter().filter(|(scope, _)| subject::context_of(scope) == subject::context_of(within));
         let mut all = in_context.flat_map(|(scope, records)| records.values().map(move |record| (scope, record)));
-        all.find(|(_, (_, found))| *found == Some(id)).map_or(Ok(()), |(scope, (why, _))| Err(refusal(scope, why)))
+        let found = all.find(|(_, fault)| fault.id == Some(id) && !fault.is_clash);
+        found.map_or(Ok(()), |(scope, fault)| Err(refusal(scope, &fault.why)))
     }
 
     /// Returns the records of a subject, or those of all contexts, each with its subject or context and what is wrong.
     pub(crate) fn of<'a>(&'a self, name: Option<&'a str>) -> impl Iterator<Item = (&'a str, &'a Key, &'a str)> {
         let is_wanted = move |scope: &str| name.map_or_else(|| subject::is_context(scope), |name| name == scope);
         let scopes = self.records.iter().filter(move |(scope, _)| is_wanted(scope));
-        scopes.flat_map(|(scope, records)| records.iter().map(move |(key, (why, _))| (&**scope, key, why.as_str())))
+        scopes.flat_map(|(scope, records)| records.iter().map(move |(key, fault)| (&**scope, key, fault.why.as_str())))
     }
 
     /// Returns the keys that cannot be read, with what is wrong.
@@ -110,8 +125,17 @@ impl Registry {
     pub fn trouble(&self) -> Option<RegistryTrouble> {
         self.conflict().or_else(|| {
             let Unreadable { records, keys, .. } = &self.unreadable;
-            let first = records.iter().find_map(|(scope, records)| Some((&**scope, &records.values().next()?.0)));
-            let (scope, why) = first.or_else(|| Some((subject::DEFAULT, keys.values().next()?)))?;
+            let all = records.iter().flat_map(|(scope, records)| records.values().map(move |it| (&**scope, it)));
+            let (scope, why) = match all.min_by_key(|(_, fault)| fault.is_clash) {
+                Some((scope, Fault { why, is_clash: true, .. })) => {
+                    let cause = format!("a version of subject {} is not served ({why})", shown(scope));
+                    let next_step =
+                        "register its schema again if you need it, and run `coreline schema discard SUBJECT`";
+                    return Some(RegistryTrouble { cause, next_step, needs_operator: true });
+                }
+                Some((scope, fault)) => (scope, &fault.why),
+                None => (subject::DEFAULT, keys.values().next()?),
+            };
             let (whose, next_step) = if subject::is_context(scope) {
                 ("no subject".to_owned(), "run `coreline schema discard`")
             } else {

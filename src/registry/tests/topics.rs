@@ -221,6 +221,17 @@ fn an_unreadable_record_fails_its_subject_until_it_is_discarded_and_keeps_its_id
 }
 
 #[test]
+fn a_version_with_the_id_of_another_schema_is_reported_but_fails_no_other_version() {
+    let mut bed = TestBed::default();
+    bed.send("POST /subjects/a/versions", &json!({ "schema": "\"int\"" }));
+    let key = r#"{"keytype":"SCHEMA","subject":"b","version":1,"magic":1}"#;
+    apply(&mut bed.registry, key, r#"{"id":1,"schema":"\"long\""}"#).expect_err("a has that id");
+    bed.expect(&[("POST /subjects/b/versions", json!({ "schema": "\"long\"" }), json!({ "id": 2, "version": 2 }))]);
+    assert!(bed.registry.trouble().is_some_and(|trouble| trouble.cause.starts_with("a version of subject b is not")));
+    assert_eq!((bed.send("DELETE /unreadable/b", &Value::Null).status, bed.registry.trouble()), (200, None));
+}
+
+#[test]
 fn unreadable_records_without_a_subject_are_reported_and_unknown_types_are_not() {
     let int = json!({ "schema": "\"int\"" });
     for (key, is_reported, status) in
