@@ -85,7 +85,7 @@ impl Transaction {
         check(answer.error_code).map(|()| Self { name, producer: (answer.producer_id, answer.producer_epoch) })
     }
 
-    async fn write(&self, world: &World, age_ms: i64) -> Result<(), String> {
+    async fn write(&self, world: &World) -> Result<(), String> {
         let (id, epoch) = self.producer;
         let added = AddPartitionsToTxnTopic::default().with_name(TopicName(text(TOPIC))).with_partitions(vec![0]);
         let request = AddPartitionsToTxnRequest::default()
@@ -97,8 +97,7 @@ impl Transaction {
         check(answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code)?;
         let mut builder =
             BatchBuilder::default().producer(ids::ProducerId(id.0), ProducerEpoch(epoch), 0).attributes(TRANSACTIONAL);
-        let batch =
-            builder.push(world.client.wall_ms() - age_ms, Some(b"t"), Some(b"value")).build(Offset(0), LeaderEpoch(-1));
+        let batch = builder.push(world.client.wall_ms(), Some(b"t"), Some(b"value")).build(Offset(0), LeaderEpoch(-1));
         let data = PartitionProduceData::default().with_records(Some(batch.into()));
         let data = TopicProduceData::default().with_name(TopicName(text(TOPIC))).with_partition_data(vec![data]);
         let request = ProduceRequest::default()
@@ -155,7 +154,7 @@ pub(crate) async fn run(world: Rc<World>) {
     while all.len() < TRANSACTIONS_MAX && !world.finishing.get() {
         let transaction = world.retry(WHO, async || Transaction::begin(&world, all.len(), TIMEOUT_MS).await).await;
         let since = world.metadata.unclean_history().len();
-        let commits = transaction.write(&world, 0).await.is_ok() && rng.one_in(2);
+        let commits = transaction.write(&world).await.is_ok() && rng.one_in(2);
         // Meanwhile, a replica may get the record and leave the ISR.
         world.client.sleep(ms(rng.below(1500))).await;
         let is_told = transaction.end(&world, commits).await.is_ok();
@@ -219,7 +218,7 @@ fn a_transaction_that_has_lost_its_marker_is_reported_until_it_is_aborted() {
             cluster.until(TOPIC, async |world| side_topic::in_sync(world, TOPIC).await).await;
         let follower = replicas.into_iter().find(|server| Some(*server) != leader).expect("there are 2 replicas");
         let transaction = cluster.until("begin", async |world| Transaction::begin(world, 0, 60_000).await).await;
-        cluster.until("write", async |world| transaction.write(world, 3_600_000).await).await;
+        cluster.until("write", async |world| transaction.write(world).await).await;
         let is_stable_at = async |world: &World, expected: i64| {
             let found = last_stable(&self::leader(world).await?.1).await?;
             if found == expected { Ok(()) } else { Err(format!("the last stable offset is {found}")) }
