@@ -56,6 +56,12 @@ impl<R: Runtime> PartitionLog<'_, R> {
         self.with(|store, id| store.partitions.get_active(id)?.with(|log| log.ends()))
     }
 
+    /// Returns an offset above all records that are acknowledged, or will be without the followers; `None` if the partition is not
+    /// loaded.
+    pub fn acknowledged_end(self) -> Option<i64> {
+        self.with(|store, id| store.partitions.get_active(id)?.with(|log| log.acknowledged_end()))
+    }
+
     /// Returns the start and end offsets of a partition. Loads the partition if necessary.
     ///
     /// # Errors

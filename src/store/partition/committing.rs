@@ -38,6 +38,9 @@ impl Log {
         for_all: bool,
         sender: AnswerSender,
     ) {
+        if !for_all && let Some(replica) = &mut self.replica {
+            replica.unreplicated_end = replica.unreplicated_end.max(end);
+        }
         if end <= self.committed_end {
             let times = CommitTimes { entered, ..CommitTimes::default() };
             match &mut self.replica {
@@ -50,6 +53,14 @@ impl Log {
         // ones.
         let at = self.waiters.iter().rposition(|w| w.end <= end).map_or(0, |i| i + 1);
         self.waiters.insert(at, Waiter { end, appended, entered, for_all, sender });
+    }
+
+    /// See [`crate::PartitionLog::acknowledged_end`].
+    pub(crate) fn acknowledged_end(&self) -> i64 {
+        // Nothing tells which records of earlier epochs were acknowledged.
+        let leading = self.replica.as_ref().filter(|replica| replica.is_leader);
+        leading
+            .map_or(self.log_end, |replica| self.high_watermark.max(replica.epoch_start).max(replica.unreplicated_end))
     }
 
     /// Returns the bytes that the next commit can take: none while one is in progress, or the log is held.

@@ -24,6 +24,8 @@ pub(crate) struct Replica {
     /// The log end when the leader epoch began. Until the high watermark has reached it, the leader does not know which
     /// records its predecessor has shown to consumers (KIP-207).
     pub(super) epoch_start: i64,
+    /// The end of the last append of this leader epoch that has not waited for the followers; 0 without one.
+    pub(super) unreplicated_end: i64,
     /// From this offset on, all in-sync followers have the records; `i64::MAX` while that is not known.
     pub(super) followers_begin: i64,
     /// Fetched batches below this offset are synced before they count as committed, even with `durability=written`:
@@ -48,6 +50,7 @@ impl Replica {
         Box::new(Self {
             is_leader: false,
             epoch_start: 0,
+            unreplicated_end: 0,
             followers_begin: i64::MAX,
             synced_below: 0,
             undo_from,
@@ -61,7 +64,7 @@ impl Replica {
     /// Begins a leader epoch at `log_end`. Followers compare their logs again before they fetch in it.
     pub(super) fn begin_epoch(&mut self, is_leader: bool, log_end: i64) {
         (self.is_leader, self.epoch_start, self.followers_begin) = (is_leader, log_end, i64::MAX);
-        (self.offered_end, self.has_retracted) = (0, false);
+        (self.unreplicated_end, self.offered_end, self.has_retracted) = (0, 0, false);
     }
 
     /// Lets followers fetch up to `log_end` while the batches are being committed here.
@@ -78,6 +81,7 @@ impl Replica {
     /// Notes that the batches from `end` to `log_end` are removed.
     pub(super) fn take_back(&mut self, end: i64, log_end: i64) {
         self.epoch_start = self.epoch_start.min(end);
+        self.unreplicated_end = self.unreplicated_end.min(end);
         self.end_is_told &= end == log_end;
         self.has_retracted |= end < self.offered_end;
         self.offered_end = self.offered_end.min(end);

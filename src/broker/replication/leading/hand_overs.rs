@@ -10,7 +10,7 @@ use std::time::Duration;
 const WAIT: Duration = Duration::from_millis(100);
 const LOOK_AGAIN: Duration = Duration::from_millis(1);
 
-/// The partitions that are being handed over, each with the leader epoch and the log end at which that began. No later record
+/// The partitions that are being handed over, each with the leader epoch and the end of the acknowledged records when that began. No later record
 /// is acknowledged before all in-sync replicas have it.
 pub(super) type HandOvers = BTreeMap<PartitionId, (LeaderEpoch, i64)>;
 
@@ -31,7 +31,7 @@ impl<R: Runtime> Leader<R> {
                 image.partition(id).filter(|partition| partition.leader == shard.node_id() && shard.owns(partition));
             if let Some(epoch) = led.map(|partition| partition.leader_epoch) {
                 let known = self.hand_overs.borrow().get(&id).copied().filter(|(known, _)| *known == epoch);
-                let begun = known.unwrap_or_else(|| (epoch, self.log_end(id)));
+                let begun = known.unwrap_or_else(|| (epoch, self.acknowledged_end(id)));
                 // Without a pause after the look at the log.
                 self.hand_overs.borrow_mut().insert(id, begun);
                 listed.insert(id, begun);
@@ -64,15 +64,15 @@ impl<R: Runtime> Leader<R> {
     }
 
     /// Returns an offset above all records that this process has acknowledged, or is about to.
-    fn log_end(&self, id: PartitionId) -> i64 {
+    fn acknowledged_end(&self, id: PartitionId) -> i64 {
         // A log is hidden while it moves.
         let committed = || self.led.borrow().get(&id).map_or(0, |led| led.end);
-        self.shard.store.log(id).local_end_offsets().map_or_else(committed, |ends| ends.log_end.0)
+        self.shard.store.log(id).acknowledged_end().unwrap_or_else(committed)
     }
 
     fn has_reached(&self, id: PartitionId, successor: BrokerId, end: i64) -> bool {
         // A full disk may have taken back records, which were not acknowledged then.
-        let end = end.min(self.log_end(id));
+        let end = end.min(self.acknowledged_end(id));
         let high_watermark = self.shard.store.log(id).local_end_offsets().map_or(0, |ends| ends.high_watermark.0);
         end <= high_watermark || self.look_at(id, |leading| leading.has_reached(successor, end)) == Some(true)
     }

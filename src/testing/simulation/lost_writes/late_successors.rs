@@ -4,7 +4,7 @@ use super::Order;
 use crate::cluster::ClusterPlan;
 use crate::nemesis::ms;
 use crate::scenario::Scenario;
-use crate::small_cluster::{scenario, with_cluster_of};
+use crate::small_cluster::{ALL, scenario, with_cluster_of};
 use coreline_io::sim::SimRng;
 
 #[test]
@@ -36,4 +36,21 @@ fn a_shutdown_leaves_a_partition_only_to_a_replica_with_all_records() {
             assert_eq!(cluster.records(leader).await.len(), 4, "{cut} followers are cut off, {lag_ms} ms");
         });
     }
+}
+
+#[test]
+fn a_record_that_was_never_acknowledged_keeps_no_follower_from_leading() {
+    let mut plan = ClusterPlan::of_three_with_a_controller(&SimRng::new(1));
+    plan.replication.as_mut().expect("3 replicas").lag_ms = 300_000;
+    with_cluster_of(Scenario { cluster: Some(plan), ..scenario() }, &[], async |cluster| {
+        cluster.write(2).await;
+        let [leader, next, last] = Order::try_from(cluster.all_in_sync().await.replicas).expect("three replicas");
+        [next, last].into_iter().for_each(|other| cluster.cut(leader, other));
+        assert!(!cluster.try_write(leader, ALL).await);
+        cluster.hosts.all[leader].stop().await;
+        cluster.hosts.all[leader].stay_down();
+        assert_eq!(cluster.next_leader(leader).await, next);
+        cluster.write(1).await;
+        cluster.check(next).await;
+    });
 }
