@@ -10,8 +10,8 @@ use std::path::Path;
 
 /// The file in the metadata directory with the values that a broker has taken over.
 pub const FILE: &str = "cluster-defaults.properties";
-/// A copy of it, which shows that the file must be there.
-pub const COPY: &str = ".cluster-defaults-copy";
+/// A copy of it, which shows that the file must be there. The name has no leading dot, or `rm DIR/*` would leave it.
+pub const COPY: &str = "cluster-defaults.copy";
 
 const MARK: &str = "#+ ";
 const HEAD: &str = "# Taken over from the cluster. The broker's own settings take precedence.\n\
