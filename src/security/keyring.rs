@@ -282,7 +282,8 @@ mod tests {
             let error = Keyring::read(&|name| (name == KEY).then(|| text.clone())).expect_err("refused").to_string();
             assert!(error.starts_with(KEY) && !error.contains("xxxx"), "{error}");
         }
-        assert_eq!(Keyring::read(&|_| Some(" ".to_owned())), Ok(Keyring::default()));
+        assert!(Keyring::read(&|_| Some(" ".to_owned())).is_err_and(|error| error.key == KEY));
+        assert_eq!(Keyring::read(&|name| (name == OLD_KEYS).then(|| " ".to_owned())), Ok(Keyring::default()));
     }
 
     proptest! {

@@ -68,6 +68,7 @@ const EDGES_WITHOUT_IO: &[(&str, Edges)] = &[
         "cluster/",
         &[
             ("disks", &[]),
+            ("protections", &["controller", "settings"]),
             ("settings", &["controller"]),
             ("singleton_tasks", &["controller"]),
             ("stalls", &[]),
