@@ -2,6 +2,7 @@
 
 mod changes;
 mod cluster_facts;
+pub(super) mod founding_marker;
 mod in_effect;
 pub(super) mod load;
 pub(super) mod node_settings;
@@ -21,7 +22,7 @@ use load::{Loaded, is_formatted};
 use node_settings::NodeSettings;
 use preview::Preview;
 use std::fmt::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -95,7 +96,7 @@ pub(crate) fn run(args: &ConfigArgs) -> ExitCode {
             };
             let node_id = config.as_ref().ok().map(|config| config.node_id);
             let found = match bootstrap_server.as_ref().zip(node_id).map(ask).transpose() {
-                Ok(asked) => Findings::of(&loaded, asked),
+                Ok(asked) => Findings::of(&loaded, settings.node.file(), asked),
                 Err(why) => return super::finish(Err(why)),
             };
             let printed = print(if settings.json { found.json() } else { found.text() });
@@ -142,7 +143,7 @@ struct Findings<'a> {
 }
 
 impl<'a> Findings<'a> {
-    fn of(loaded: &'a Loaded, asked: Option<ClusterFacts>) -> Self {
+    fn of(loaded: &'a Loaded, file: Option<&Path>, asked: Option<ClusterFacts>) -> Self {
         let Loaded { settings, config, other_variables, open_secrets, mistyped, of_volumes, misplaced } = loaded;
         let mistyped = mistyped.iter().map(ToString::to_string).chain(of_volumes.iter().cloned());
         let config = match config {
@@ -162,7 +163,7 @@ impl<'a> Findings<'a> {
             }
         };
         let advice = "format the data directory with coreline storage format before the first startup";
-        let is_founder = config.founded_cluster().is_some();
+        let is_founder = config.founded_cluster().is_some() && founding_marker::is_usable(file);
         let format =
             (config.quorum.needs_others() && !is_founder && !is_formatted(&config.data_dir)).then(|| advice.to_owned());
         let Preview { refusals, notes, changes } = Preview::of(config, asked);
@@ -311,7 +312,7 @@ mod tests {
     }
 
     fn checked(loaded: &Loaded) -> String {
-        Findings::of(loaded, None).text()
+        Findings::of(loaded, None, None).text()
     }
 
     #[test]
@@ -368,7 +369,7 @@ mod tests {
     #[test]
     fn programs_can_read_a_check() {
         let found = |overrides: &[(&str, &str)]| -> serde_json::Value {
-            serde_json::from_str(&Findings::of(&loaded(overrides), None).json()).expect("JSON")
+            serde_json::from_str(&Findings::of(&loaded(overrides), None, None).json()).expect("JSON")
         };
         let valid = found(&[("num.io.threads", "8")]);
         assert_eq!((&valid["valid"], &valid["errors"]), (&true.into(), &serde_json::json!([])));

@@ -2,7 +2,6 @@
 
 mod backend;
 mod disk_room;
-mod founding_marker;
 mod join;
 mod kafka_variables;
 mod service_manager;

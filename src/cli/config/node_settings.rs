@@ -19,6 +19,10 @@ pub(crate) struct NodeSettings {
 }
 
 impl NodeSettings {
+    pub(super) fn file(&self) -> Option<&Path> {
+        self.config.as_deref()
+    }
+
     pub(crate) fn load(&self) -> Result<Loaded, String> {
         self.load_with(&[])
     }

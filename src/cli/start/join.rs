@@ -8,8 +8,9 @@
 //! A node whose id has been in use is refused: its directory may be a mount point without its disk, and only the operator
 //! knows whether the records are lost for good. The directory is always formatted to join, never to bootstrap a cluster.
 
-use super::{founding_marker, service_manager};
+use super::service_manager;
 use crate::client_security::connect_as;
+use crate::config::founding_marker;
 use crate::kafka::storage::{format_new, is_empty};
 use coreline_cluster::controller::node_messages::{self, NodeRequest, NodeResponse};
 use coreline_config::{BrokerConfig, Endpoint};

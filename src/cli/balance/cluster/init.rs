@@ -10,7 +10,8 @@
 //! ```
 //!
 //! A folder appears completely or not at all, and only after `cluster.json`. An interrupted call can therefore be repeated,
-//! or has left nothing that a node could use.
+//! or has left nothing that a node could use. Only the first call writes markers: a later one cannot tell whether the cluster
+//! exists, so the voters of a repeated call may need `coreline storage format`, as they say at startup.
 
 use super::plan::{Address, Node, Plan, is_loopback};
 use super::properties::{self, ADMINISTRATOR, KEY_STORE, NODE_NAME, NodeFiles, SECRETS, SERVER, TRUST_STORE};

@@ -131,10 +131,12 @@ def test_nodes_that_have_lost_their_disks_found_no_second_cluster(founded):
 
 def test_a_controller_formats_an_empty_directory_only_once(founded):
     founded.init(addresses(3))
+    assert "storage format" not in run(BINARY, "config", "check", "--config", founded.directory / "node-1/server.properties")
     node = founded.spawn(1)
     until("the directory is formatted", (founded.folder(1) / "data/meta.properties").exists)
     node.kill()
     shutil.rmtree(founded.folder(1) / "data")
+    assert "storage format" in run(BINARY, "config", "check", "--config", founded.folder(1) / "server.properties")
     assert founded.spawn(1).wait() == 10
     command = re.search(r"`coreline (storage format .*?)`", node.output())[1]
     assert "Formatting" in run(BINARY, *command.split())
