@@ -304,7 +304,12 @@ fn simulate(seed: u64) -> usize {
             assert_eq!(&archive.names().await? ^ &chunks, [index].into());
             Ok::<_, String>(chunks)
         };
-        let chunks = back_up().await.expect("no faults");
+        let (before, mut chunks) = (back_up().await.expect("no faults"), back_up().await.expect("no faults"));
+        if chunks != before {
+            // The packs of a partition are merged at some attempt, also while it is idle.
+            assert!(before.difference(&chunks).any(|name| name.is_pack()), "{before:?} became {chunks:?}");
+            chunks = back_up().await.expect("no faults");
+        }
         assert_eq!(back_up().await.as_ref(), Ok(&chunks));
         archive.delete(*chunks.first().expect("not empty")).await.expect("no faults");
         assert!(back_up().await.is_err_and(|why| why.contains("is missing")));
