@@ -187,6 +187,7 @@ impl<R: Runtime> LogStore<R> {
             // Nobody may ever ask for the metrics, which also drop what is gone.
             self.counters.forget_topic(*topic);
             self.partitions.forget_topic(*topic);
+            self.commits.topic_deleted(*topic);
         });
         self.directories.topics_deleted(topics);
     }

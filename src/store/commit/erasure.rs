@@ -3,7 +3,7 @@
 //! | cause | the erasure begins |
 //! | --- | --- |
 //! | A request, as by `coreline log compact` | at once |
-//! | A partition is deleted, or leaves the shard | after [`DELAY`], or at a clean shutdown |
+//! | A partition is deleted, or the topic of one that has moved to another store | after [`DELAY`], or at a clean shutdown |
 //! | Startup, because the last process may have left one undone | after [`DELAY`] |
 //!
 //! An erasure covers all causes from before its start, so many deletions cost only one.
@@ -12,23 +12,27 @@ use crate::commit::Committer;
 use crate::journal::old_bytes::ErasureStep;
 use crate::lifecycle::{RETRY_AFTER, storage_full};
 use crate::types::FatalReason;
+use coreline_formats::ids::{PartitionId, TopicId};
 use coreline_formats::protocol::compact_topic::JournalErasure;
 use coreline_io::sync::Notify;
 use coreline_io::{IoError, Monotonic, Runtime, TaskGroup, WriteSyncError};
 use coreline_jobs::Kind;
 use futures_util::future::select;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// In this time a busy journal overwrites most of its old bytes by itself.
 const DELAY: Duration = Duration::from_secs(60);
+/// Each shard waits this much longer than the one before, so that they do not all write at once.
+const STAGGER: Duration = Duration::from_secs(2);
+/// The number of shards after which that begins again.
+const STAGGERED_SHARDS: u16 = 32;
 /// The interval of checks for a flush or a new lap.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// If there was a group commit within this time, the erasure leaves the device to the next ones after each slice.
-const BUSY_WITHIN: Duration = Duration::from_secs(1);
-/// That pause is this many times as long as the slice took.
+/// After each slice, the erasure leaves the device to the commits of all shards for this many times as long.
 const PAUSE_FACTOR: u32 = 3;
 
 /// The causes for erasures, numbered from 1. Invariant: no field exceeds `caused`.
@@ -42,6 +46,8 @@ pub(super) struct Erasures {
     /// The last cause that was a deletion.
     deleted: Cell<u64>,
     follows_deletions: Cell<bool>,
+    /// The topics with a partition that has moved to another store of the node. Nobody has asked to erase those yet.
+    moved: RefCell<BTreeSet<TopicId>>,
     /// The last step has failed.
     is_failing: Cell<bool>,
     on_request: Notify,
@@ -68,7 +74,22 @@ impl<R: Runtime> Committer<R> {
     }
 
     /// Notes that the journal's records of a partition do not count any more.
-    pub(super) fn erase_deleted(self: &Rc<Self>) {
+    pub(super) fn note_released(self: &Rc<Self>, id: PartitionId) {
+        if self.partitions.get(id).is_some_and(|partition| partition.leaving.get()) {
+            self.erasures.moved.borrow_mut().insert(id.topic);
+        } else {
+            self.erase_deleted();
+        }
+    }
+
+    /// Notes that a topic is deleted, whether or not this store still has a partition of it.
+    pub(crate) fn topic_deleted(self: &Rc<Self>, topic: TopicId) {
+        if self.erasures.moved.borrow_mut().remove(&topic) {
+            self.erase_deleted();
+        }
+    }
+
+    fn erase_deleted(self: &Rc<Self>) {
         if self.erasures.follows_deletions.get() {
             self.erasures.deleted.set(self.cause_erasure());
         }
@@ -110,7 +131,8 @@ impl<R: Runtime> Committer<R> {
         let Erasures { caused, done, requested, on_request, .. } = &self.erasures;
         loop {
             if !self.erasures.is_requested() && self.journal.erasure_step().is_some() {
-                select(pin!(on_request.notified()), pin!(self.rt.sleep(DELAY))).await;
+                let delay = DELAY + STAGGER * u32::from(self.options.shard % STAGGERED_SHARDS);
+                select(pin!(on_request.notified()), pin!(self.rt.sleep(delay))).await;
             }
             if requested.get() <= covers {
                 if !self.overwrite_old_bytes().await {
@@ -159,10 +181,7 @@ impl<R: Runtime> Committer<R> {
                         return Err(error);
                     }
                 }
-                let now = self.rt.now();
-                if self.last_commit().is_some_and(|last| now.since(last) < BUSY_WITHIN) {
-                    self.rt.sleep(now.since(began) * PAUSE_FACTOR).await;
-                }
+                self.rt.sleep(self.rt.now().since(began) * PAUSE_FACTOR).await;
             }
             // The current file may have the last blocks for the entries that free space, so its lap must not end.
             _ if self.lifecycle.disk_is_full() => return Err(storage_full()),

@@ -124,7 +124,7 @@ impl<R: Runtime> Committer<R> {
                 Err(error) => self.states.remove_if_disk_full(&error).await?,
             };
             self.try_journal_entry(Entry::Deleted { partition }).await?;
-            self.erase_deleted();
+            self.note_released(partition);
             Ok(invalidated)
         })
         .await

@@ -112,3 +112,18 @@ fn the_records_of_a_deleted_partition_leave_the_journal() {
         }
     }
 }
+
+#[test]
+fn the_records_of_a_moved_partition_leave_the_journal_when_its_topic_is_deleted() {
+    let (world, node) = world(3);
+    with_store(&world, &node, async |store| {
+        store.erase_journal_after_deletions();
+        write_secrets(&store, 1).await;
+        store.hand_over(store.withdraw(id(1)).expect("it is here")).await.expect("handed over");
+        for is_erased in [false, true] {
+            world.handle().sleep(Duration::from_secs(150)).await;
+            assert_eq!(journal_has_secret(&node), !is_erased);
+            store.topics_deleted([id(1).topic]);
+        }
+    });
+}

@@ -220,8 +220,8 @@ impl Run {
             drop(rt.spawn(TaskGroup::Requests, "client", client().run(n == 1)));
             drop(rt.spawn(TaskGroup::Requests, "reader", client().read()));
         }
-        for store in stores.iter().filter(|_| self.rng.one_in(2)).cloned() {
-            let (clock, rng) = (rt.clone(), self.rng.fork());
+        for store in stores.iter().filter(|_| self.rng.one_in(2)) {
+            let (store, clock, rng) = (Rc::clone(store), rt.clone(), self.rng.fork());
             store.erase_journal_after_deletions();
             drop(rt.spawn(TaskGroup::Requests, "eraser", async move {
                 loop {
