@@ -81,8 +81,9 @@ const EDGES_WITHOUT_IO: &[(&str, Edges)] = &[
         &[
             ("coordinator", &[]),
             ("share_state", &[]),
-            ("groups", &["coordinator", "share_state"]),
-            ("transactions", &["coordinator"]),
+            ("unreadable", &[]),
+            ("groups", &["coordinator", "share_state", "unreadable"]),
+            ("transactions", &["coordinator", "unreadable"]),
         ],
     ),
     ("monitoring/", &[("latency", &[]), ("metrics", &[]), ("telemetry", &[]), ("traffic", &[])]),

@@ -5,6 +5,7 @@ use crate::groups::records::Key;
 use crate::groups::records_consumer::ConsumerGroupTargetAssignmentMemberValue;
 use crate::groups::share::records::*;
 use crate::groups::{Effects, Request};
+use crate::unreadable::Discard;
 use proptest::prelude::*;
 
 /// Keys and values that Kafka has written.
@@ -60,8 +61,12 @@ proptest! {
             let _ = bed.coordinator.replay(key, Some(value), 0);
         }
         bed.coordinator.loaded(bed.now, &bed.topics, &mut Effects::default());
+        prop_assert_eq!(bed.coordinator.groups.len() + bed.coordinator.failed.len(), 2);
+        for id in Vec::from_iter(bed.coordinator.failed.keys().cloned()) {
+            bed.ask(0, Request::Discard(Discard { owner: Some(id), validate_only: false }));
+        }
         bed.ask(1, Request::StreamsGroupDescribe("mp-app".into()));
         bed.pass(60_000);
-        prop_assert_eq!(bed.coordinator.groups.values().map(|slot| slot.group.members_len()).collect::<Vec<_>>(), [0, 0]);
+        prop_assert!(bed.coordinator.failed.is_empty() && bed.coordinator.groups.values().all(|slot| slot.group.is_empty()));
     }
 }
