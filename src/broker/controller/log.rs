@@ -26,7 +26,8 @@ use bytes::Bytes;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::format::{METADATA_DIRECTORY, SNAPSHOT};
 use coreline_cluster::controller::raft_log::{
-    Replayed, SnapshotFile, decode_snapshot, encode_group, encode_snapshot, group_after, is_log_name, log_name, replay,
+    Replayed, SnapshotFile, decode_snapshot, encode_group, encode_snapshot, group_after, is_log_name, is_truncated,
+    log_name, replay,
 };
 use coreline_cluster::controller::raft_node::{Durable, Persist};
 use coreline_cluster::controller::raft_wire::entry_records;
@@ -137,6 +138,9 @@ impl<R: Runtime> MetadataLog<R> {
         }
         if is_member && snapshot.is_none() && found.end == 0 {
             return Err(lost_vote(data_dir, &path, exists));
+        }
+        if is_truncated(&bytes, &found) {
+            return Err(truncated(&path, bytes.len(), config));
         }
         // Remove logs that a snapshot has replaced, and logs that were written for a snapshot that was not completed.
         for other in others {
@@ -525,6 +529,17 @@ fn incomplete(directory: &Path, path: &Path, problem: &str, other: Option<&PathB
             salvage_command(directory)
         ),
     })
+}
+
+/// Returns the error for a log that lacks its end, and with that perhaps topics, ACLs and votes.
+fn truncated(path: &Path, len: usize, config: &BrokerConfig) -> ControllerError {
+    let path = path.display();
+    ControllerError::Damaged(format!(
+        "{path}: truncated at byte {len}, so changes to topics, settings and ACLs may be lost. If other controllers have the \
+         metadata, move meta.properties and {METADATA_DIRECTORY} out of {}, and run `coreline storage format` on it with the \
+         cluster ID. Otherwise restore the file from a backup, or continue without these changes: truncate -s +1M {path}",
+        config.data_dir.display()
+    ))
 }
 
 /// Returns the error for a member of a cluster without its metadata. It may have voted, and must not vote again.

@@ -468,7 +468,10 @@ fn damaged_files_are_named_and_never_treated_as_empty() {
             node.put_file(log.expect("the log after the snapshot").0, contents);
         }
     };
-    let cases: [(String, &[&str]); 12] = [
+    let cut = |len: usize| move |node: &SimNode| node.put_file(LOG, &node.file_contents(LOG).expect("the log")[..len]);
+    let cases: [(String, &[&str]); 14] = [
+        (refused(cut(3 * 4096), &[], whole), &["truncated at byte 12288", "truncate -s +1M"]),
+        (refused(cut(4096 + 21), &[], whole), &["truncated at byte 4117"]),
         (
             refused(flip(LOG, 3 * 4096 + 40), &[], whole),
             &["log-00000000000000000000", "corrupt at byte 12288", command],

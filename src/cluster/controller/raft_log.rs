@@ -142,6 +142,15 @@ pub fn group_after(file: &Bytes, found: &Replayed) -> Option<u64> {
     next_group(file, found).map(|(at, _)| at)
 }
 
+/// Returns true if the end of the file is missing. A node appends a group only where the file is already filled with zeros, up to
+/// at least a block behind it, so no crash leaves such a file. Commands write logs of one group, without zeros.
+pub fn is_truncated(file: &Bytes, found: &Replayed) -> bool {
+    let rest = usize::try_from(found.end).ok().and_then(|end| file.get(end..)).unwrap_or_default();
+    let begun = [&GROUP_MAGIC.to_be_bytes()[..], &found.next_sequence.to_be_bytes()].concat();
+    let length = rest.strip_prefix(&begun[..]).and_then(<[u8]>::first_chunk).map(|bytes| u32::from_be_bytes(*bytes));
+    found.next_sequence > 2 && rest.len() < BLOCK || length.is_some_and(|length| HEADER + length as usize > rest.len())
+}
+
 /// Returns the offset and the sequence number of the group that [`group_after`] finds.
 pub(super) fn next_group(file: &Bytes, found: &Replayed) -> Option<(u64, u64)> {
     let end = usize::try_from(found.end).unwrap_or(usize::MAX);

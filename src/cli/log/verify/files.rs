@@ -5,7 +5,7 @@ use super::super::dump::journal::{frames, lap_text};
 use super::super::{Kind, kind_of};
 use super::{Unit, segment};
 use bytes::Bytes;
-use coreline_cluster::controller::raft_log::{decode_snapshot, group_after, replay};
+use coreline_cluster::controller::raft_log::{decode_snapshot, group_after, is_truncated, replay};
 use coreline_cluster::controller::raft_wire::entry_records;
 use coreline_cluster::controller::records::decode_records;
 use coreline_cluster::disks::placement_file::PlacementFile;
@@ -154,6 +154,8 @@ fn check_metadata_log(path: &Path, file: &Bytes, checked: &mut Checked) {
     if let Some(after) = group_after(file, &found) {
         let what = format!("a write group is corrupt, but the one at byte {after} is intact");
         checked.report(path, found.end, true, what);
+    } else if is_truncated(file, &found) {
+        checked.report(path, found.end, true, "the file is truncated".to_owned());
     }
     for entry in found.entries {
         if let Err(e) = entry_records(&entry).and_then(decode_records) {
