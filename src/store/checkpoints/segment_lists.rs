@@ -20,7 +20,7 @@ use crate::lifecycle::Lifecycle;
 use crate::partition::Partition;
 use crate::partition::map::Partitions;
 use crate::shared::startup_reads::Unclaimed;
-use crate::types::{FatalReason, StoreError, StoreOptions};
+use crate::types::{StoreError, StoreOptions};
 use coreline_formats::id_map::{IdMap, walk};
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::partition_state::segment_list::{Encoder, SegmentList, decode};
@@ -150,18 +150,17 @@ impl<R: Runtime> SegmentLists<R> {
     }
 
     /// Reads the lists of this shard's partitions, once.
-    async fn read_locked(&self) {
+    async fn read_locked(&self) -> Result<(), StoreError> {
         if self.is_read.get() {
-            return;
+            return Ok(());
         }
         let dir = self.dir();
         let read = ListsInFiles::read(&self.rt, &dir);
         let in_files = self.options.startup_reads.get(&self.rt, (&dir, self.options.shard), read).await;
         if let Some(why) = &in_files.failure {
-            // They were whole at startup.
-            return self
-                .lifecycle
-                .die(FatalReason::Directory, &IoError::new("read", std::io::Error::other(why.clone())));
+            // They were whole at startup, so this is the device. The next call tries again.
+            let error = IoError::new("read", std::io::Error::other(why.clone()));
+            return Err(StoreError::io("check for lost segments")(IoError { kind: IoErrorKind::Device, ..error }));
         }
         self.has_seen(in_files.generation);
         self.in_files.replace(Some(Unclaimed::new(in_files)));
@@ -179,6 +178,7 @@ impl<R: Runtime> SegmentLists<R> {
             self.in_files.take();
         }
         self.is_read.set(true);
+        Ok(())
     }
 
     /// Returns the list of a partition's segments, if it is loaded and has any.
@@ -288,10 +288,7 @@ impl<R: Runtime> SegmentLists<R> {
             return false;
         }
         let written = async {
-            self.read_locked().await;
-            if !self.is_read.get() {
-                return Err(StoreError::Stopped);
-            }
+            self.read_locked().await?;
             self.generation.set(self.generation.get().saturating_add(1));
             // While partitions are being assigned, any list may be one that this shard's file must keep.
             let in_files = self.in_files.borrow().as_ref().map(Unclaimed::contents);
@@ -327,7 +324,9 @@ impl<R: Runtime> SegmentLists<R> {
                 self.reset.borrow_mut().retain(|id, number| reset.get(id).copied() != Some(*number));
             }
             Err(error) => {
-                if let StoreError::Io { source, .. } = &error {
+                if let StoreError::Io { source, .. } = &error
+                    && self.is_read.get()
+                {
                     self.lifecycle.check_device(source);
                 }
                 // Only the first time: while a replica waits for it, the write is tried again every second.
@@ -343,9 +342,9 @@ impl<R: Runtime> SegmentLists<R> {
     pub(crate) async fn read_once(&self) -> Result<(), StoreError> {
         if !self.is_read.get() {
             let _turn = self.turn.acquire(1).await;
-            self.read_locked().await;
+            self.read_locked().await?;
         }
-        self.is_read.get().then_some(()).ok_or(StoreError::Stopped)
+        Ok(())
     }
 
     /// Returns the saved list of a partition that is not loaded.

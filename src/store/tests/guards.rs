@@ -334,9 +334,8 @@ fn a_lower_high_watermark_is_noted_once_there_is_room() {
     assert!(fatals.borrow().is_empty());
 }
 
-/// When a log cannot be loaded, its records from the journal go to a file. The sync of the file's name fails, so they
-/// stay in the journal, too. Later the same process loads the log, and truncates it. To see it fail, let
-/// `RefusedRecords::save` remember only the files that it has written without an error: the next start adds the removed
+/// When a log cannot be loaded, its records from the journal go to a file. The sync of the file's name fails, which ends
+/// the process, so they stay in the journal, too. The next process loads the log, and truncates it. Neither copy may add the removed
 /// records again, in the place of the new one.
 #[test]
 fn what_was_kept_of_a_refused_log_in_spite_of_an_error_does_not_come_back() {
@@ -352,14 +351,19 @@ fn what_was_kept_of_a_refused_log_in_spite_of_an_error_does_not_come_back() {
     remove_states(&node);
     node.disk_faults(|f| {
         f.fail_every(DiskOp::Read, "topic0-0");
-        // Each attempt syncs the file, and then its directory. The flushers try to load the log, too.
-        (0..4).for_each(|attempt| f.fail_after(DiskOp::Sync, "journal/refused", 2 * attempt + 1));
+        // The sync of the directory, after that of the file.
+        f.fail_after(DiskOp::Sync, "journal/refused", 1);
     });
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Follower, 2).await;
-        store.log(id(0)).committed_end().await.expect_err("its files cannot be read");
-        node.disk_faults(|f| f.clear());
-        while store.log(id(0)).committed_end().await.is_err() {}
+        run_task(&node, async move { store.log(id(0)).committed_end().await }).await;
+    });
+    assert_eq!(fatals.take(), [FatalReason::Directory]);
+    restart(&node);
+    node.disk_faults(|f| f.clear());
+    world.block_on(async {
+        let store = open_as(&node, &fatals, Role::Follower, 2).await;
+        store.log(id(0)).committed_end().await.expect("loads");
         let diverged = Diverged { epoch: LeaderEpoch(1), end: Offset(1) };
         assert_eq!(store.log(id(0)).truncate_to(LeaderEpoch(2), diverged).await, Ok((Offset(1), LeaderEpoch(1))));
         store.append_fetched(id(0), LeaderEpoch(2), stored(1, &[9], 2).into()).await.expect("committed here");

@@ -165,6 +165,12 @@ fn a_read_that_begins_at_a_batch_with_a_lowered_offset_skips_no_record() {
 fn a_corrupt_file_that_reveals_losses_refuses_the_start_until_it_is_removed() {
     for name in ["segment-lists/shard-0000", "journal-laps/shard-0000"] {
         let (world, node) = filled(0);
+        // After a clean shutdown, nothing depends on the journal.
+        world.block_on(async {
+            let store = open(&node, &Fatals::default(), 2, 0).await;
+            store.append(id(1), batch_of(&[0], 100), LOCAL).await.expect("acked");
+        });
+        restart(&node);
         let file = PathBuf::from(SimNode::DATA_DIR).join(name);
         let mut bytes = node.file_contents(&file).expect("a file");
         bytes[20] ^= 1;

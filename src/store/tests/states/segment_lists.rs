@@ -499,7 +499,7 @@ fn the_records_of_an_earlier_replica_outlast_a_full_disk() {
         || node.files().into_iter().map(|(path, _)| path.display().to_string()).find(|it| it.contains("refused/"));
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 0, 0).await;
-        node.disk_faults(|faults| faults.no_room_for_metadata("refused"));
+        node.disk_faults(|faults| faults.no_room(DiskOp::Meta, "refused"));
         store.begins_anew(id(0)).await;
         store.assign(spec(0, 1, small_config()));
         store.log(id(0)).load_local_offsets().await.expect_err("it would begin with those records");
