@@ -226,7 +226,14 @@ impl<R: Runtime> Locator<'_, R> {
                     let has_arrived = self.holds(disk, id).await;
                     for (other, dir) in self.disks.online().filter(|(other, _)| has_arrived && *other != disk) {
                         if self.holds(other, id).await {
-                            self.on_disk(other, remove_directory(self.rt, &dir.path, &name)).await;
+                            // A full disk stays online. The directory is then set aside as a duplicate once there is space.
+                            let removal = async {
+                                match remove_directory(self.rt, &dir.path, &name).await {
+                                    Err(error) if error.kind == IoErrorKind::StorageFull => Ok(()),
+                                    removed => removed,
+                                }
+                            };
+                            self.on_disk(other, removal).await;
                         }
                     }
                 }

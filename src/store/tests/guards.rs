@@ -358,7 +358,7 @@ fn what_was_kept_of_a_refused_log_in_spite_of_an_error_does_not_come_back() {
         let store = open_as(&node, &fatals, Role::Follower, 2).await;
         run_task(&node, async move { store.log(id(0)).committed_end().await }).await;
     });
-    assert_eq!(fatals.take(), [FatalReason::Directory]);
+    assert_eq!(fatals.take(), [crate::FatalReason::Directory]);
     restart(&node);
     node.disk_faults(|f| f.clear());
     world.block_on(async {
