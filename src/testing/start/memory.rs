@@ -58,7 +58,7 @@ fn peak(node: &Node) -> usize {
 #[test]
 fn a_flood_of_unfinished_requests_stays_within_the_limit_and_delays_nobody() {
     let dir = directory();
-    // New connections cost further memory while the journal is being preallocated: see known-issues.md.
+    // New connections cost further memory while the journal is being preallocated.
     let limit = format!("queued.max.request.bytes={REQUESTS}");
     let node = Node::start(dir.path(), &["coreline.cores=2", "coreline.journal.preallocate=off", &limit]);
     node.ok(&["topic", "create", "t"], "");
