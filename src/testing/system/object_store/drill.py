@@ -119,7 +119,10 @@ def prepare(cluster: BackedUp) -> dict[bytes, bytes]:
         del table[key]
     assert producer.flush(180) == 0
     for _ in range(2):
-        assert any(attempt(BINARY, "log", "compact", "table", "--except-backups", "--bootstrap-server", broker).returncode == 0 for broker in cluster.servers.split(","))
+        assert any(
+            attempt(BINARY, "log", "compact", "table", "--except-backups", "--bootstrap-server", broker).returncode == 0
+            for broker in cluster.servers.split(",")
+        )
     return table
 
 

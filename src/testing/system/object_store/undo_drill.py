@@ -85,7 +85,9 @@ class Site(Cluster):
         return json.loads(self.run("topic", "describe", topic, "--json"))[0]
 
     def compact(self, topic: str) -> None:
-        assert any(attempt(BINARY, "log", "compact", topic, "--except-backups", "--bootstrap-server", broker).returncode == 0 for broker in self.servers.split(","))
+        assert any(
+            attempt(BINARY, "log", "compact", topic, "--except-backups", "--bootstrap-server", broker).returncode == 0 for broker in self.servers.split(",")
+        )
 
 
 class Shop:
