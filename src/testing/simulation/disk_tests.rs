@@ -12,7 +12,9 @@ use crate::racks;
 use crate::records::{self, Codec, RecordId};
 use crate::replicas;
 use crate::scenario::Scenario;
-use crate::small_cluster::{ALL, Cluster, TOPIC, lost, produce_to, scenario, with_cluster, with_cluster_of};
+use crate::small_cluster::{
+    ALL, Cluster, TOPIC, lost, produce_to, scenario, with_cluster, with_cluster_of, with_seeded_cluster,
+};
 use crate::topics::ServerNumber;
 use coreline_broker::fatal::ExitReason;
 use coreline_formats::error_code::ErrorCode;
@@ -597,7 +599,8 @@ fn truncates_once(disturb: impl AsyncFnOnce(&mut Cluster, ServerNumber, ServerNu
     let settings = [("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")];
     let plan = Some(ClusterPlan::of_three_with_a_controller(&SimRng::new(1)));
     let scenario = Scenario { log_dirs: &[DISK_A, DISK_B], cluster: plan, ..scenario() };
-    with_cluster_of(scenario, &settings, async |cluster| {
+    // With this seed, a partition of the other topic sets its records aside first. Otherwise a move would wait for that.
+    with_seeded_cluster(2, scenario, &settings, async |cluster| {
         cluster.create(OTHER, 2, &settings).await;
         cluster.write(5).await;
         let [first, second, last] = cluster.all_in_sync().await.replicas[..] else { panic!("3 replicas") };

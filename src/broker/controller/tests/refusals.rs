@@ -21,7 +21,7 @@ fn log(levels: &[(&str, i16)]) -> Vec<u8> {
 fn log_with_a_new_voter() -> Vec<u8> {
     let mut entry = Entry::default();
     (entry.index, entry.term, entry.entry_type) = (2, 1, EntryType::EntryConfChange);
-    [log(&[]), encode_group(2, &[entry], None).to_vec()].concat()
+    [log(&[]), encode_group(2, &[entry], None).to_vec(), vec![0; 4096]].concat()
 }
 
 /// Starts the node on these files.

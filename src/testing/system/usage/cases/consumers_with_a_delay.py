@@ -30,8 +30,10 @@ def follow(group, first_s, speed, **settings):
 
 
 def produce():
-    while not done.wait(1 / RATE):
-        producer.produce("events", b"x")
+    """Follows the clock. With pauses of a fixed length, a busy machine would write less, and the consumers would gain."""
+    due = began
+    while not done.wait((due := due + 1 / RATE) - time.time()):
+        producer.produce("events", b"x", timestamp=int(due * 1000))
 
 
 def mistakes():
