@@ -21,7 +21,7 @@
 use crate::journal::Journal;
 use bytes::Bytes;
 use coreline_formats::log::journal::Lap;
-use coreline_io::{File, OpenOptions, Runtime, WriteSyncError};
+use coreline_io::{BLOCK, File, OpenOptions, Runtime, WriteSyncError};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
@@ -130,15 +130,37 @@ impl<R: Runtime> Journal<R> {
         let file = self.rt.open(&self.path(index), OpenOptions::default()).await.map_err(WriteSyncError::Write)?;
         let left = file.size().await.map_err(WriteSyncError::Write)?.saturating_sub(at);
         let len = left.min(self.options.journal_fill_bytes * SLICES_PER_WRITE);
-        let zeros = Bytes::from(vec![0; len as usize]);
-        // Most of a quiet journal is zeros already. A killed process may not have synced them, though.
-        let has_bytes = len > 0 && !file.read_at(at, zeros.len()).await.is_ok_and(|found| found[..] == zeros[..]);
+        // Most of a quiet journal is zeros already. A killed process may not have synced them, though. Those at the end
+        // may be a hole, for which a full disk has no space.
+        let found = if len > 0 { file.read_at(at, len as usize).await } else { Ok(Bytes::new()) };
+        let blocks = found.map_or((len as usize).div_ceil(BLOCK), |found| used_blocks(&found));
+        let has_bytes = blocks > 0;
         if has_bytes {
-            file.write_at(at, &[zeros]).await.map_err(WriteSyncError::Write)?;
+            file.write_at(at, &[Bytes::from(vec![0; blocks * BLOCK])]).await.map_err(WriteSyncError::Write)?;
         }
         if has_bytes || len == left {
             file.sync_data().await.map_err(WriteSyncError::Sync)?;
         }
         Ok((len < left).then_some(at + len))
+    }
+}
+
+/// Returns the number of blocks up to the last one that is not all zeros.
+fn used_blocks(bytes: &[u8]) -> usize {
+    static ZEROS: [u8; BLOCK] = [0; BLOCK];
+    bytes.chunks(BLOCK).rposition(|block| !ZEROS.starts_with(block)).map_or(0, |last| last + 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn zeros_at_the_end_of_a_slice_are_not_written_again() {
+        for (first_zero, len, blocks) in [(0, 2 * BLOCK, 0), (BLOCK, 3 * BLOCK, 1), (BLOCK + 1, BLOCK + 9, 2)] {
+            let mut bytes = vec![0; len];
+            bytes[..first_zero].fill(7);
+            assert_eq!(used_blocks(&bytes), blocks, "{first_zero} of {len} bytes");
+        }
     }
 }
