@@ -96,7 +96,7 @@ def loads(home: Path, root: Path) -> list[str]:
     settings = {"log.dirs": root / "data", "coreline.cores": 1, "coreline.journal.bytes": JOURNAL_BYTES, "coreline.http.listener": "127.0.0.1:0"}
     node, problems = Node(home, f"node-{root.name}", settings).start(), []
     try:
-        until("the journal is filled with zeros", lambda: sum(file.stat().st_size for file in root.glob("data/journal/*/*.journal")) >= JOURNAL_BYTES)
+        until("the journal is filled with zeros", lambda: sum(file.stat().st_blocks * 512 for file in root.glob("data/journal/*/*.journal")) >= JOURNAL_BYTES)
         for number, (name, (size, requests, options)) in enumerate(LOADS.items()):
             sizes = (word for option in ("--record-size", "--batch-bytes", "--request-bytes") for word in (option, size))
             produce = partial(node.run, "bench", "produce", "--topic", f"t{number}", "--warmup", 0, *sizes, *options, "--bytes")
