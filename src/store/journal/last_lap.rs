@@ -1,9 +1,12 @@
 //! A note about the newest lap of a journal, outside of the journal's directory. It reveals at startup that this
-//! directory, or the file of a lap that is needed, is missing.
+//! directory, or the file of a lap that is needed, is missing or truncated.
 //!
 //! `journal-laps/shard-0003` is one frame in the journal's format. The frame's lap is the newest lap, its sequence is
 //! the number of that lap's file, and its only entry is the first lap that is needed. It is overwritten in place before
 //! the first frame of each lap, that is, before a file is reused.
+//!
+//! The 8 bytes of the entry's data are two u32: the length of that file in blocks, and the number of frames in the lap
+//! before. Each is 0 if it is unknown. Releases before 0.6.0 write no data, and ignore it.
 //!
 //! After a clean shutdown its lap is 0, and the entry is the newest lap: neither that one nor any before it is needed.
 //! The next process removes the clean mark, and may be killed before it writes to this journal. Without the note, all
@@ -12,7 +15,7 @@
 use crate::types::StoreError;
 use bytes::Bytes;
 use coreline_formats::log::journal::{Entry, FrameBuilder, Lap, decode_frame};
-use coreline_io::{File, IoErrorKind, IoResult, OpenOptions, Runtime};
+use coreline_io::{BLOCK, File, IoErrorKind, IoResult, OpenOptions, Runtime};
 use std::path::{Path, PathBuf};
 
 const DIRECTORY: &str = "journal-laps";
@@ -25,6 +28,10 @@ pub(crate) struct NewestLap {
     pub(crate) file: usize,
     /// The first lap that is needed. After a clean shutdown: the newest lap, which is not.
     pub(crate) live_from: Lap,
+    /// The file was durably at least this long before the lap began. A multiple of [`BLOCK`].
+    pub(crate) file_bytes: u64,
+    /// The lap before has at least this many frames, all of them durable.
+    pub(crate) frames_before: u64,
 }
 
 impl NewestLap {
@@ -59,8 +66,15 @@ pub(crate) async fn read<R: Runtime>(rt: &R, dir: &Path) -> Result<Option<Newest
         Err(error) => return Err(StoreError::io("read which lap of the journal was begun last")(error)),
     };
     let said = decode_frame(&bytes.into()).and_then(|(header, entries)| match entries[..] {
-        [Entry::LiveFrom { lap: live_from, .. }] => {
-            Some(NewestLap { lap: header.lap, file: usize::try_from(header.sequence).ok()?, live_from })
+        [Entry::LiveFrom { lap: live_from, frames_before: data }] => {
+            let data = data.unwrap_or(0);
+            Some(NewestLap {
+                lap: header.lap,
+                file: usize::try_from(header.sequence).ok()?,
+                live_from,
+                file_bytes: (data >> 32) * BLOCK as u64,
+                frames_before: data & u64::from(u32::MAX),
+            })
         }
         _ => None,
     });
@@ -111,7 +125,9 @@ async fn write<R: Runtime>(rt: &R, path: &Path, begun: NewestLap) -> IoResult<()
 
 fn note(begun: NewestLap) -> Bytes {
     let mut frame = FrameBuilder::default();
-    frame.push(&Entry::LiveFrom { lap: begun.live_from, frames_before: None });
+    let half = |number: u64| number.min(u64::from(u32::MAX));
+    let data = (half(begun.file_bytes / BLOCK as u64) << 32) | half(begun.frames_before);
+    frame.push(&Entry::LiveFrom { lap: begun.live_from, frames_before: Some(data) });
     frame.finish(begun.lap, begun.file as u64).bytes
 }
 
@@ -152,7 +168,7 @@ mod tests {
             let lap = Lap::default().next(7);
             world.block_on(async {
                 let rt = node.runtime();
-                let begun = NewestLap { lap, ..NewestLap::default() };
+                let begun = NewestLap { lap, file_bytes: 64 << 20, frames_before: 9, ..NewestLap::default() };
                 begin(&rt, &dir, begun).await.expect("written");
                 assert_eq!(read(&rt, &dir).await.expect("read"), Some(begun));
                 let file = rt.open(&path(&dir), OpenOptions::default()).await.expect("the note");

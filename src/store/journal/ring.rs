@@ -13,6 +13,10 @@
 //! A restart refuses a journal with a gap between its laps. So a file is reused or removed only after a durable note
 //! says that its lap is not needed ([`last_lap`](super::last_lap)).
 //!
+//! A file gets its full length before its lap begins, and the note records that length. No frame then extends the file,
+//! so no crash leaves it shorter, and a restart can tell a truncation from a torn write. The length takes no disk space.
+//! Later laps take such a file for filled: where it is not, their group commits are slower, once.
+//!
 //! Freeing a lap of very many partitions takes minutes, because each needs writes of its own, however little it has. So
 //! the ring may grow meanwhile, by a block for each partition that is flushed ([`Journal::has_earned_file`]).
 //!
@@ -32,7 +36,7 @@ use coreline_formats::ids::PartitionId;
 use coreline_formats::log::journal::{Entry, Lap};
 use coreline_io::{BLOCK, File, IoError, IoErrorKind, IoResult, OpenOptions, Runtime, TaskGroup, WriteSyncError};
 use std::cell::Cell;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::rc::Rc;
 
@@ -128,6 +132,8 @@ pub(super) struct State<F> {
     /// The file in which a lap is about to begin.
     taken: Option<usize>,
     next_file: usize,
+    /// The files whose full length this process has made durable. The sync of an earlier process may have failed.
+    extended: BTreeSet<usize>,
     current: Option<Rc<Current<F>>>,
     last_lap: Lap,
     /// Number of frames in the lap before the current one, if known.
@@ -148,6 +154,7 @@ impl<F> State<F> {
             free,
             taken: None,
             next_file,
+            extended: BTreeSet::new(),
             current: None,
             last_lap: last,
             frames_before: frames,
@@ -331,28 +338,48 @@ impl<R: Runtime> Journal<R> {
         (state.laps.front().map_or(next, |l| l.lap), state.free.drain(..surplus).collect())
     }
 
+    /// Gives a file of `size` bytes its full length, durably. Returns the length that no crash can take from it: 0 if the
+    /// disk is too full even for that, so that frames have to extend the file.
+    async fn extend(&self, index: usize, file: &R::File, size: u64) -> IoResult<u64> {
+        let is_extended = self.state.borrow().extended.contains(&index);
+        let result = if is_extended { Ok(()) } else { file.truncate(size.max(self.file_bytes)).await };
+        let has_length = match result {
+            Ok(()) => true,
+            Err(error) if error.kind == IoErrorKind::StorageFull => false,
+            Err(error) => return Err(error),
+        };
+        // A file size that was never synced may shrink at a power loss.
+        file.sync_data().await?;
+        if !has_length {
+            return Ok(0);
+        }
+        self.state.borrow_mut().extended.insert(index);
+        Ok(self.file_bytes)
+    }
+
     async fn begin_lap(&self, index: usize) -> IoResult<()> {
         assert!(self.state.borrow().laps.iter().all(|lap| lap.file != index), "file {index} still holds a needed lap");
         self.wait_for_erasure(index).await;
         let path = self.path(index);
         let plain = self.rt.open(&path, OpenOptions { create: true, ..OpenOptions::default() }).await?;
         self.rt.sync_dir(&self.dir).await?;
-        // A file size that was never synced may shrink at a power loss.
-        plain.sync_data().await?;
-        let size = plain.size().await?.min(self.file_bytes);
+        let size = plain.size().await?;
+        let file_bytes = self.extend(index, &plain, size).await?;
         let salt = self.rt.next_u64() as u32;
         let lap = self.last_lap().next(salt);
         // Determine both at the same moment: a file that becomes free while the note is written belongs to a lap that
         // counts according to the note, and must not be removed.
         let (live_from, surplus) = self.spare_files(lap);
-        if let Err(error) = super::last_lap::begin(&self.rt, &self.dir, NewestLap { lap, file: index, live_from }).await
-        {
+        let frames_before = self.state.borrow().frames_before.unwrap_or(0);
+        let begun = NewestLap { lap, file: index, live_from, file_bytes, frames_before };
+        if let Err(error) = super::last_lap::begin(&self.rt, &self.dir, begun).await {
             surplus.into_iter().rev().for_each(|index| self.state.borrow_mut().free.push_front(index));
             return Err(error);
         }
         surplus.iter().for_each(|index| self.old.forget(*index));
         for index in surplus {
             self.wait_for_erasure(index).await;
+            self.state.borrow_mut().extended.remove(&index);
             self.rt.remove_file(&self.path(index)).await?;
         }
         let mut state = self.state.borrow_mut();
@@ -366,7 +393,7 @@ impl<R: Runtime> Journal<R> {
             plain,
             position: Cell::new(0),
             sequence: Cell::new(0),
-            filled: Cell::new(size / FILL_ALIGN * FILL_ALIGN),
+            filled: Cell::new(size.min(self.file_bytes) / FILL_ALIGN * FILL_ALIGN),
             writing: Cell::new(0),
             filling: Cell::new(None),
             fill_sync: Cell::new(FillSync::Done),

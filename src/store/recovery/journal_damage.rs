@@ -4,9 +4,10 @@
 //! | corruption | no corruption |
 //! | --- | --- |
 //! | a frame is invalid, although it was durable | the last frames of the newest lap are torn or were not synced |
-//! | a lap has fewer frames than the next lap says: it was synced before that one began | |
+//! | a lap has fewer frames than the next lap, or the note about that one, says: it was synced before that one began | |
 //! | a needed lap is missing: before a file is reused, a note says which laps are needed | |
 //! | the newest lap's file is missing, or its first frame is invalid, although it was durable | the first frame is torn |
+//! | the newest lap's file is shorter than it was before its first frame | a full disk refused the file's length, so the note has none |
 //! | a shard's directory is missing, though a lap was begun in it after the last clean shutdown | |
 //!
 //! A frame was durable if a later frame of its lap says so ([`FrameHeader::vouches_for`]). Laps of older versions lack
@@ -59,9 +60,18 @@ async fn shards_in<R: Runtime>(rt: &R, dir: &Path) -> Result<BTreeSet<String>, S
     Ok(entries.into_iter().map(|entry| entry.name).filter(is_shard).collect())
 }
 
-/// Checks that all needed laps exist, each with a valid first frame. `found` must be sorted by lap. Returns the first
-/// needed lap according to the note, if there is one. The file of an older lap may be partly overwritten. After a clean
-/// shutdown none is needed, until another one is begun.
+/// What the note about the newest lap tells a replay.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Noted {
+    /// The first lap that is needed.
+    pub(super) live_from: Lap,
+    /// The number of frames in the last lap that has any, if a later one was begun.
+    pub(super) last_frames: Option<u64>,
+}
+
+/// Checks that all needed laps exist, each with a valid first frame, and that the file of the newest one has its length.
+/// `found` must be sorted by lap. The file of an older lap may be partly overwritten. After a clean shutdown none is
+/// needed, until another one is begun.
 ///
 /// ```text
 /// note: the newest lap is 8, in file 0; laps are needed from 6 on
@@ -69,33 +79,45 @@ async fn shards_in<R: Runtime>(rt: &R, dir: &Path) -> Result<BTreeSet<String>, S
 /// [ torn ][ 6 ][ 7 ]     the crash came while the first frame of 8 was written
 /// [ 8 ]     [ 7 ]        6 is missing
 /// ```
-pub(super) async fn check_ring<R: Runtime>(rt: &R, dir: &Path, found: &[RingFile]) -> Result<Lap, StoreError> {
-    let Some(begun) = last_lap::read(rt, dir).await? else { return Ok(Lap::default()) };
+pub(super) async fn check_ring<R: Runtime>(rt: &R, dir: &Path, found: &[RingFile]) -> Result<Noted, StoreError> {
+    let Some(begun) = last_lap::read(rt, dir).await? else { return Ok(Noted::default()) };
     if begun.is_over() {
         // An older version, which writes no note, may have begun other laps since.
         if found.last().and_then(|file| file.lap) != Some(begun.live_from) {
-            return Ok(Lap::default());
+            return Ok(Noted::default());
         }
         // A killed process may have left the note unsynced. After a power loss, these laps would count again.
         let written = last_lap::end(rt, dir, begun.live_from).await;
         written.map_err(StoreError::io("note again that the journal is not needed"))?;
-        return Ok(begun.live_from.next(0));
+        return Ok(Noted { live_from: begun.live_from.next(0), last_frames: None });
     }
     let there: BTreeSet<u64> = found.iter().filter_map(|file| file.lap.map(Lap::number)).collect();
     let (newest, noted) = (there.last().copied().unwrap_or(0), begun.lap.number());
     // An older version, which writes no note, has used the journal since.
     if newest > noted {
-        return Ok(Lap::default());
+        return Ok(Noted::default());
     }
     let what = match (begun.live_from.number()..noted).find(|lap| !there.contains(lap)) {
         Some(lap) => Some(gone(rt, dir, found, lap).await),
         None if newest < noted => newest_gone(rt, dir, found, begun).await?,
         None => None,
     };
-    match what {
-        Some(what) => Err(refused(rt, dir, what).await),
-        None => Ok(begun.live_from),
+    if let Some(what) = what.or_else(|| truncated(dir, found, begun)) {
+        return Err(refused(rt, dir, what).await);
     }
+    let last_frames = (newest + 1 == noted && begun.frames_before > 0).then_some(begun.frames_before);
+    Ok(Noted { live_from: begun.live_from, last_frames })
+}
+
+/// Describes the corruption if the file of the newest lap has lost its end.
+fn truncated(dir: &Path, found: &[RingFile], begun: last_lap::NewestLap) -> Option<String> {
+    let file = found.iter().find(|file| file.file == begun.file && file.bytes < begun.file_bytes)?;
+    Some(format!(
+        "{}: truncated to {} bytes, but it had {} when the newest lap was started in it",
+        dir.join(file_name(file.file)).display(),
+        file.bytes,
+        begun.file_bytes
+    ))
 }
 
 /// Describes a missing lap: the first frame in its file is corrupt, or the file is missing.

@@ -16,6 +16,7 @@ use crate::frame_reader::{FrameReader, write_again};
 use crate::journal::ring::{LapState, Live, Ring, file_name, make_dir, parse_file_name};
 use crate::recovery::clean_shutdown::take_clean_mark;
 use crate::recovery::journal_contents::{JournalContents, Keep, Recovered, ReplayedEntries, ReplayedLap, Unsettled};
+use crate::recovery::journal_damage::Noted;
 use crate::types::{StoreError, StoreOptions};
 use coreline_formats::id_map::IdMap;
 use coreline_formats::ids::PartitionId;
@@ -38,6 +39,8 @@ pub(crate) struct Replay {
 /// A file of the ring, and what its first frame says.
 pub(super) struct RingFile {
     pub(super) file: usize,
+    /// The length of the file.
+    pub(super) bytes: u64,
     /// The lap; `None` if the first frame is invalid.
     pub(super) lap: Option<Lap>,
     /// The first lap that is needed, if the frame says so.
@@ -77,8 +80,8 @@ pub(crate) async fn replay<R: Runtime>(
     let last = newest.max(mark.as_ref().map_or(newest, |mark| mark.lap));
     let mark = mark.filter(|mark| mark.lap >= newest);
     let clean = mark.is_some();
-    let noted = if clean { Lap::default() } else { super::journal_damage::check_ring(rt, &dir, &found).await? };
-    let live_from = found.last().and_then(|f| f.live_from).unwrap_or_default().max(noted);
+    let noted = if clean { Noted::default() } else { super::journal_damage::check_ring(rt, &dir, &found).await? };
+    let live_from = found.last().and_then(|f| f.live_from).unwrap_or_default().max(noted.live_from);
     let mut in_frames = ReplayedEntries::default();
     let proofs = FlushProofs { state_end, batch_bytes_max: options.unflushed_bytes_max.saturating_mul(2) };
     let (mut laps, mut free) = (VecDeque::new(), VecDeque::new());
@@ -86,7 +89,7 @@ pub(crate) async fn replay<R: Runtime>(
     for (n, file) in found.iter().enumerate() {
         match file.lap.filter(|lap| !clean && *lap >= live_from) {
             Some(lap) => {
-                let end = End::of(lap, found.get(n + 1));
+                let end = End::of(lap, found.get(n + 1), noted);
                 let read = read_lap(rt, &dir, (file.file, lap), end, proofs, &mut in_frames).await?;
                 in_frames.laps.push(ReplayedLap { lap, file: file.file, frames: read.frames });
                 frames = Some(read.frames);
@@ -109,17 +112,18 @@ pub(super) async fn open<R: Runtime>(rt: &R, dir: &Path, file: usize) -> Result<
 
 async fn first_frame<R: Runtime>(rt: &R, dir: &Path, number: usize) -> Result<RingFile, StoreError> {
     let file = open(rt, dir, number).await?;
+    let bytes = file.size().await.map_err(StoreError::io("read the journal"))?;
     let mut reader = FrameReader::<R>::new(&file);
     let first = reader.next(None).await?.filter(|(header, _)| header.sequence == 0);
     let Some((header, entries)) = first else {
-        return Ok(RingFile { file: number, lap: None, live_from: None, frames_before: None });
+        return Ok(RingFile { file: number, bytes, lap: None, live_from: None, frames_before: None });
     };
     let said = entries.iter().find_map(|entry| match entry {
         Entry::LiveFrom { lap, frames_before } => Some((*lap, *frames_before)),
         _ => None,
     });
     let (live_from, frames_before) = said.map_or((None, None), |(lap, frames)| (Some(lap), frames));
-    Ok(RingFile { file: number, lap: Some(header.lap), live_from, frames_before })
+    Ok(RingFile { file: number, bytes, lap: Some(header.lap), live_from, frames_before })
 }
 
 /// What is known about the end of a lap.
@@ -127,15 +131,15 @@ async fn first_frame<R: Runtime>(rt: &R, dir: &Path, number: usize) -> Result<Ri
 pub(super) enum End {
     /// It is the newest lap: a crash may have torn its end.
     Newest,
-    /// The number of frames, according to the next lap. `None` if unknown, for example because an older version wrote
-    /// that lap.
+    /// The number of frames, according to the next lap or the note about it. `None` if unknown, for example because an
+    /// older version wrote that lap.
     Recorded(Option<u64>),
 }
 
 impl End {
     /// Returns what is known about the end of `lap`. `next` is the file with the next lap.
-    fn of(lap: Lap, next: Option<&RingFile>) -> Self {
-        let Some(next) = next else { return Self::Newest };
+    fn of(lap: Lap, next: Option<&RingFile>, noted: Noted) -> Self {
+        let Some(next) = next else { return noted.last_frames.map_or(Self::Newest, |all| Self::Recorded(Some(all))) };
         Self::Recorded(next.frames_before.filter(|_| next.lap.map(Lap::number) == Some(lap.number() + 1)))
     }
 }

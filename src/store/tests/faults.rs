@@ -32,9 +32,7 @@ fn after_fault(seed: u64, size: usize, fault: impl FnOnce(&mut DiskFaults)) -> (
         append(&store, &[0], 10).await.expect("acked");
         // The store fills the journal file with zeros ahead of the writer. Wait for that, so that the fault hits the
         // append.
-        let file_bytes = small_options(0, &fatals).journal_file_bytes;
-        until(&node, || node.files().iter().any(|(path, len)| path.ends_with("000000.journal") && *len == file_bytes))
-            .await;
+        node.runtime().sleep(Duration::from_secs(1)).await;
         node.disk_faults(fault);
         run_task(&node, async move { append(&store, &[1], size).await.is_ok() }).await
     });

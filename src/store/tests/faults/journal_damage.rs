@@ -5,9 +5,10 @@ use super::super::harness::*;
 use crate::*;
 use bytes::Bytes;
 use coreline_formats::log::journal::{Entry, FRAME_HEADER_LEN, FrameBuilder, FrameHeader, decode_frame};
-use coreline_io::Disk;
-use coreline_io::sim::{CrashKind, SimNode};
+use coreline_io::sim::{CrashKind, DiskOp, SimNode};
+use coreline_io::{BLOCK, Clock, Disk};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 const SHARD: &str = "/data/journal/shard-0000";
 const BATCHES: u64 = 60;
@@ -134,6 +135,98 @@ fn damage_that_a_crash_cannot_have_left_refuses_the_start() {
             }
         }
     }
+}
+
+fn cut(node: &SimNode, path: &Path, len: usize) {
+    node.put_file(path, &node.file_contents(path).expect("the file")[..len]);
+}
+
+/// The first lap ends far from the end of its file, and in the last one a file is used again.
+#[test]
+fn a_truncated_or_removed_file_of_the_newest_lap_refuses_the_start() {
+    for (preallocates, batches) in [(false, 1), (false, 5), (true, 5), (false, 110), (true, 110)] {
+        let (world, node) = world(65);
+        let lap = world.block_on(async {
+            let store = open(&node, &Fatals::default(), 1, 0).await;
+            if preallocates {
+                store.preallocate_journal();
+                node.runtime().sleep(Duration::from_secs(2)).await;
+            }
+            for n in 0..batches {
+                store.append(id(0), batch_of(&[n], BATCH_BYTES), LOCAL).await.expect("acked");
+            }
+            store.journal.last_lap()
+        });
+        assert_eq!(lap.number() > 3, batches > 100);
+        node.crash_by(CrashKind::PowerLoss);
+        let files = paths(&node).into_iter().filter(|path| path.ends_with(".journal"));
+        let mut files = files.map(PathBuf::from);
+        let path = files.find(|path| frames(&node, path).first().is_some_and(|(_, first)| first.lap == lap));
+        let path = path.expect("the file of the newest lap");
+        let whole = node.file_contents(&path).expect("the file");
+        let (last, _) = frames(&node, &path).pop().expect("a frame");
+        for len in [Some(0), Some(100), Some(last), Some(last + 100), None] {
+            match len {
+                Some(len) => cut(&node, &path, len),
+                None => assert!(node.remove_path(&path)),
+            }
+            node.restart();
+            let error = world.block_on(open_unflushed(&node)).expect_err("refused").to_string();
+            let what = len.map_or("missing".to_owned(), |len| format!("truncated to {len} bytes"));
+            assert!(error.contains(&format!("{}: {what}", path.display())), "{preallocates}, {batches}: {error}");
+            node.crash_by(CrashKind::Kill);
+            node.put_file(&path, &whole);
+        }
+        node.restart();
+        let store = world.block_on(open_unflushed(&node)).expect("opens");
+        assert_eq!(world.block_on(read_all(&store, id(0), 0, 50_000)).len() as u64, batches);
+    }
+}
+
+/// The disk is too full for the length of the next file and for its first frame, so only the note knows of that lap.
+#[test]
+fn a_lap_without_frames_is_no_damage_and_hides_none_of_the_lap_before() {
+    for is_cut in [false, true] {
+        let (world, node) = ended(66, Some(CrashKind::Kill));
+        world.block_on(async {
+            let store = open_unflushed(&node).await.expect("opens");
+            for path in [".journal", ".log"] {
+                node.disk_faults(|f| f.no_room(DiskOp::Write, path));
+            }
+            store.append(id(0), batch_of(&[BATCHES], BATCH_BYTES), LOCAL).await.expect_err("the disk is full");
+            assert_eq!(store.journal.last_lap().number(), 3);
+        });
+        node.crash_by(CrashKind::PowerLoss);
+        node.disk_faults(|f| f.clear());
+        if is_cut {
+            cut(&node, &file(1), 2 * BLOCK);
+        }
+        node.restart();
+        match world.block_on(open_unflushed(&node)) {
+            Ok(store) => {
+                assert!(!is_cut, "it opens");
+                assert_eq!(world.block_on(read_all(&store, id(0), 0, 50_000)).len() as u64, BATCHES);
+            }
+            Err(error) => assert!(is_cut && error.to_string().contains("000001.journal: corrupt at byte"), "{error}"),
+        }
+    }
+}
+
+/// Earlier releases extend a file with its frames, and their note has no length.
+#[test]
+fn a_short_file_of_an_earlier_release_opens() {
+    const NOTE: &str = "/data/journal-laps/shard-0000";
+    let (world, node) = ended(67, Some(CrashKind::Kill));
+    let (header, entries) = decode_frame(&node.file_contents(NOTE).expect("the note").into()).expect("whole");
+    // This is also the pattern by which 0.5.0 reads the note.
+    let [Entry::LiveFrom { lap, .. }] = entries[..] else { panic!("{entries:?}") };
+    let mut old = FrameBuilder::default();
+    old.push(&Entry::LiveFrom { lap, frames_before: None });
+    node.put_file(NOTE, &old.finish(header.lap, header.sequence).bytes);
+    let (last, _) = frames(&node, &file(1)).pop().expect("a frame");
+    cut(&node, &file(1), last + 100);
+    let store = world.block_on(open_unflushed(&node)).expect("opens");
+    assert_eq!(world.block_on(read_all(&store, id(0), 0, 50_000)).len() as u64, BATCHES - 1);
 }
 
 /// Damage of the newest frame looks like a frame that the crash has torn.

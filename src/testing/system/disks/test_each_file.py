@@ -161,10 +161,7 @@ def test_a_node_serves_right_or_says_that_it_cannot(home, binary, end, harm):
             nodes.spawn(1)
             if starts(nodes[1]):
                 wrong += [f"{name} after {what}" for name, found in read(nodes, says_so).items() if found != expected[name][: len(found)]]
-    # A known fault: after a crash, a truncation of the journal's newest file is taken for a torn write.
-    assert not [what for what in wrong if end != "kill" or ".journal is shortened" not in what]
-    if wrong:
-        pytest.xfail(f"the truncated journal has lost records unnoticed: {wrong}")
+    assert not wrong
 
 
 @pytest.mark.long(minutes=8)
