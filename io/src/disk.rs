@@ -138,6 +138,8 @@ pub trait Disk {
     /// little more than one. Results are in the order of `dirs`; each fails as [`Disk::list_dir`] or
     /// [`Disk::read_file`] would.
     fn read_dirs(&self, dirs: Vec<PathBuf>, pick: PickFiles) -> impl Future<Output = Vec<IoResult<DirContents>>>;
+    /// Returns the lengths of files in bytes, in the order of `paths`. Many files in one call cost little more than one.
+    fn file_lens(&self, paths: Vec<PathBuf>) -> impl Future<Output = Vec<IoResult<u64>>>;
     /// Renames within the file system and replaces an existing target. Durable after [`Disk::sync_dir`].
     fn rename(&self, from: &Path, to: &Path) -> impl Future<Output = IoResult<()>>;
     /// Returns the time of the last write to a file, by the file system's wall clock, in milliseconds since the Unix

@@ -86,6 +86,11 @@ impl Disk for LinuxRuntime {
         self.run_blocking(&first, move || file_calls::read_dirs(&dirs, pick)).await
     }
 
+    async fn file_lens(&self, paths: Vec<PathBuf>) -> Vec<IoResult<u64>> {
+        let first = paths.first().cloned().unwrap_or_default();
+        self.run_blocking(&first, move || file_calls::file_lens(&paths)).await
+    }
+
     async fn rename(&self, from: &Path, to: &Path) -> IoResult<()> {
         let to = to.to_path_buf();
         self.call("rename", from, move |from| std::fs::rename(from, &to)).await

@@ -101,6 +101,14 @@ pub(super) fn sync_file_system(path: &Path) -> io::Result<()> {
     file.sync_data()
 }
 
+pub(super) fn file_lens(paths: &[PathBuf]) -> Vec<IoResult<u64>> {
+    let len = |path: &PathBuf| match fs::metadata(path) {
+        Ok(metadata) => Ok(metadata.len()),
+        Err(cause) => Err(IoError::new("stat", cause).on(path)),
+    };
+    paths.iter().map(len).collect()
+}
+
 pub(super) fn modified_ms(path: &Path) -> io::Result<i64> {
     // Times before 1970 count as 1970.
     let since = fs::metadata(path)?.modified()?.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();

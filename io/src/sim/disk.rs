@@ -396,6 +396,15 @@ impl Disk for SimRuntime {
         all
     }
 
+    async fn file_lens(&self, paths: Vec<PathBuf>) -> Vec<IoResult<u64>> {
+        let mut all = Vec::with_capacity(paths.len());
+        for path in &paths {
+            let len = self.submit(DiskOp::Meta, "stat", path, |e| e.of(|| Ok(e.root().find_file(e.path)?.size())));
+            all.push(len.await);
+        }
+        all
+    }
+
     async fn rename(&self, from: &Path, to: &Path) -> IoResult<()> {
         assert_eq!(mount_of(from), mount_of(to), "rename {} to another file system", from.display());
         let to = to.to_path_buf();

@@ -85,6 +85,9 @@ pub(crate) async fn new_files_are_created_with_their_directories<R: Runtime>(rt:
     for (path, contents) in files {
         assert_eq!(rt.read_file(&path).await.unwrap(), contents);
     }
+    let lens = rt.file_lens(["a-0/two", "no/file", "b/c/three"].map(|name| env.path(name)).to_vec()).await;
+    let lens: Vec<_> = lens.into_iter().map(|len| len.map_err(|error| error.kind)).collect();
+    assert_eq!(lens, [Ok(9_000), Err(IoErrorKind::NotFound), Ok(0)]);
     assert_eq!(kind(rt.sync_file_system(&env.path("no")).await), Some(IoErrorKind::NotFound));
     // A directory must be refused: XFS would flush nothing.
     let refused = rt.sync_file_system(&env.path("a-0")).await.unwrap_err();

@@ -26,7 +26,6 @@ use crate::partition::truncation_lock::Turns;
 use crate::partition_load::Activity;
 use crate::reads::Reader;
 use crate::recovery::Loader;
-use crate::recovery::directory_names::DirectoryNames;
 use crate::recovery::journal_replay::replay;
 use crate::recovery::refused_partitions::{RefusedRecords, list_refused};
 use crate::removals::Removals;
@@ -39,9 +38,7 @@ use crate::truncation::Truncation;
 use crate::types::{StoreError, StoreOptions};
 use crate::verification::Verifier;
 use coreline_io::{Runtime, TaskGroup};
-use futures_util::future::join;
 use std::rc::Rc;
-use std::sync::Arc;
 
 impl<R: Runtime> LogStore<R> {
     /// Opens the store of `options.shard` and reads its journal. Partitions are loaded at their first use.
@@ -57,10 +54,7 @@ impl<R: Runtime> LogStore<R> {
             check_lists(rt, &options.data_dir).await?;
         }
         let saved_states = SavedStates::read(rt, &journal_dir(options)).await;
-        let has_states = saved_states.is_some();
-        let names = async { if has_states { DirectoryNames::read(rt, options).await } else { Arc::default() } };
-        let (replay, names) = join(replay(rt, options, &|id| saved_states.as_ref()?.end_of(id)), names).await;
-        let replay = replay?;
+        let replay = replay(rt, options, &|id| saved_states.as_ref()?.end_of(id)).await?;
         let journal = Journal::new(&common, replay.ring, replay.costs);
         let refused_files = list_refused(rt, journal.dir()).await?;
         let states = StateCheckpoints::new(&common, journal.dir());
@@ -129,7 +123,6 @@ impl<R: Runtime> LogStore<R> {
             &commits,
             &contents,
             &refused,
-            names,
         );
         let flusher = Flusher::new(&common, &turns, &damage, &flush_queue, &locks, &segments, &loader);
         let appender = Appender::new(&common, &commits, &loader);

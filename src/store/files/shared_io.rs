@@ -1,5 +1,5 @@
-//! Combines I/O that many loads need at the same time: several directories are read in one call, and one sync of the
-//! file system covers what all loads have written.
+//! Combines I/O that many loads need at the same time: several directories or lengths of files are read in one call,
+//! and one sync of the file system covers what all loads have written.
 //!
 //! No request waits for others to join it: the first one is served at once, and those that arrive meanwhile form the
 //! next group.
@@ -14,9 +14,9 @@ use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-/// Directories that are read in one call. The limit keeps waits short for others who need the disk's helper threads.
+/// Directories, or lengths of files, that are read in one call. The limit keeps waits short for others who need the disk's helper threads.
 const DIRS_AT_A_TIME: usize = 32;
-/// Limit on concurrent calls that read directories. With two, one call reads while the results of the other are
+/// Limit on concurrent calls that read either. With two, one call reads while the results of the other are
 /// processed.
 const DIR_READERS: usize = 2;
 /// Limit on concurrent syncs, if each partition is synced separately.
@@ -36,6 +36,7 @@ pub(crate) struct Unsynced<F> {
 #[derive(Debug)]
 pub(super) struct SharedIo<R: Runtime> {
     dirs: RequestQueue<PathBuf, IoResult<DirContents>>,
+    lens: RequestQueue<PathBuf, IoResult<u64>>,
     syncs: RequestQueue<Unsynced<R::File>, Result<(), StoreError>>,
     /// Syncs of the data directory, for names that have changed in it.
     names: RequestQueue<(), IoResult<()>>,
@@ -43,7 +44,12 @@ pub(super) struct SharedIo<R: Runtime> {
 
 impl<R: Runtime> Default for SharedIo<R> {
     fn default() -> Self {
-        Self { dirs: RequestQueue::default(), syncs: RequestQueue::default(), names: RequestQueue::default() }
+        Self {
+            dirs: RequestQueue::default(),
+            lens: RequestQueue::default(),
+            syncs: RequestQueue::default(),
+            names: RequestQueue::default(),
+        }
     }
 }
 
@@ -61,6 +67,22 @@ impl<R: Runtime> PartitionFiles<R> {
             drop(self.rt.spawn(TaskGroup::Requests, "read directories", async move {
                 while let Some((dirs, senders)) = this.shared_io.dirs.next_group(DIRS_AT_A_TIME) {
                     let found = this.rt.read_dirs(dirs, pick).await;
+                    senders.into_iter().zip(found).for_each(|(sender, found)| sender.send(found));
+                }
+            }));
+        }
+        receiver.await.ok_or(StoreError::Stopped)
+    }
+
+    /// Returns the length of a file, without opening it.
+    pub(crate) async fn len_together(self: &Rc<Self>, file: PartitionPath) -> Result<IoResult<u64>, StoreError> {
+        let (sender, receiver) = oneshot();
+        self.shared_io.lens.push(file.0, sender);
+        if self.shared_io.lens.may_serve(DIR_READERS) {
+            let this = self.clone();
+            drop(self.rt.spawn(TaskGroup::Requests, "read lengths of files", async move {
+                while let Some((files, senders)) = this.shared_io.lens.next_group(DIRS_AT_A_TIME) {
+                    let found = this.rt.file_lens(files).await;
                     senders.into_iter().zip(found).for_each(|(sender, found)| sender.send(found));
                 }
             }));

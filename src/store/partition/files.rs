@@ -23,9 +23,8 @@ pub(crate) struct Files {
     epochs_are_due: bool,
     /// True if the log start changed since its checkpoint file was written.
     start_is_due: bool,
-    /// True after a load that used the partition's state, until somebody has looked whether the files are there.
-    is_unseen: bool,
-    /// After such a load, the newest segment may have the batches below this offset, although they count as not flushed.
+    /// After a load that used the partition's state, the newest segment may have the batches below this offset, although
+    /// they count as not flushed.
     unseen_end: i64,
 }
 
@@ -33,11 +32,6 @@ impl Files {
     /// Takes over what a load has found.
     pub(crate) fn found(&mut self, directory: Directory) {
         self.directory = directory;
-    }
-
-    /// Notes that the partition's state tells of the files. They were durable with all their names.
-    pub(super) fn loaded_from_checkpoint(&mut self) {
-        (self.directory, self.is_unseen) = (Directory::Synced, true);
     }
 
     /// Notes that the newest segment may have the batches below `end`, although they count as not flushed: a flush that a
@@ -49,11 +43,6 @@ impl Files {
     /// Returns the offset of [`Self::may_reach`]; 0 if the segments end where the log says.
     pub(super) fn unseen_end(&self) -> i64 {
         self.unseen_end
-    }
-
-    /// Returns true once after [`Self::loaded_from_checkpoint`]: the caller looks whether the files are there.
-    pub(crate) fn take_unseen(&mut self) -> bool {
-        std::mem::take(&mut self.is_unseen)
     }
 
     /// Returns what is to do for an empty log in the same directory.

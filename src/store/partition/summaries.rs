@@ -73,7 +73,7 @@ impl Log {
         log.producers.committed(Offset(to));
         log.epochs = epochs;
         log.snapshots.found(snapshots, mark.bytes_since_snapshot);
-        log.files.loaded_from_checkpoint();
+        log.files.names_synced();
         (mark.base < to).then_some(log)
     }
 

@@ -1,4 +1,7 @@
 //! Loads a log from its [state checkpoint](crate::checkpoints::states), without reading its directory.
+//!
+//! Only the length of its newest segment is looked up. The next flush continues that file, and once the log takes appends it is
+//! too late to refuse the partition.
 
 use crate::partition::{Log, Partition};
 use crate::recovery::Loader;
@@ -6,15 +9,16 @@ use crate::recovery::load::OnDisk;
 use crate::types::Role;
 use bytes::Bytes;
 use coreline_formats::log::partition_state::PartitionState;
+use coreline_formats::log::segment::FileKind;
 use coreline_io::{DirContents, Runtime};
 use std::rc::Rc;
 
 impl<R: Runtime> Loader<R> {
-    /// Returns the log according to its state. `None` if there is no state or no directory, or if the journal does not
-    /// continue where the state ends. A state can be used only once.
-    pub(super) fn log_from_checkpoint(self: &Rc<Self>, partition: &Partition) -> Option<OnDisk> {
+    /// Returns the log according to its state. `None` if there is no state, if its newest segment is missing or truncated,
+    /// or if the journal does not continue where the state ends. A state can be used only once.
+    pub(super) async fn log_from_checkpoint(self: &Rc<Self>, partition: &Partition) -> Option<OnDisk> {
         let (to, bytes) = self.states.take(partition.id)?;
-        let known = self.log_of_state(partition, to, &bytes);
+        let known = self.log_of_state(partition, to, &bytes).await;
         if known.is_none() {
             // The state still proves how far the segments must reach.
             self.contents.was_flushed(partition.id, to);
@@ -23,10 +27,12 @@ impl<R: Runtime> Loader<R> {
     }
 
     /// See [`Self::log_from_checkpoint`]. The encoded state describes the log up to offset `to`.
-    fn log_of_state(self: &Rc<Self>, partition: &Partition, to: i64, bytes: &Bytes) -> Option<OnDisk> {
-        let config = partition.spec.borrow().config.clone();
-        let state = PartitionState::decode(bytes).filter(|_| !config.compacted)?;
-        if self.names.lacks(&partition.dir_name()) {
+    async fn log_of_state(self: &Rc<Self>, partition: &Partition, to: i64, bytes: &Bytes) -> Option<OnDisk> {
+        let is_compacted = partition.spec.borrow().config.compacted;
+        let state = PartitionState::decode(bytes).filter(|_| !is_compacted)?;
+        let newest = self.files.segment_path(partition, state.mark.base, FileKind::Log);
+        // The load that reads the directory meets any error again, and reports it.
+        if self.files.len_together(newest).await.ok()?.ok()? < u64::from(state.mark.position) {
             return None;
         }
         let start = state.log_start;

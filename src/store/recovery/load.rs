@@ -66,7 +66,7 @@ impl<R: Runtime> Loader<R> {
         drop(self.rt.spawn(TaskGroup::Requests, "load partition", async move {
             while let Some(partition) = this.loads.next() {
                 this.load_now(&partition).await;
-                // A partition with a known state is loaded without a wait.
+                // A load that fails may do so without a wait.
                 this.rt.yield_if_due().await;
             }
             this.loads.tasks.set(this.loads.tasks.get() - 1);
@@ -253,7 +253,7 @@ impl<R: Runtime> Loader<R> {
 
     /// Returns the log according to the partition's state, or else its directory.
     async fn load_on_disk(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<OnDisk, StoreError> {
-        if let Some(known) = self.log_from_checkpoint(partition) {
+        if let Some(known) = self.log_from_checkpoint(partition).await {
             return Ok(known);
         }
         // This invalidates the partition's state, because from here on the journal may free records that the state does not

@@ -36,8 +36,10 @@ impl<R: Runtime> Loader<R> {
     pub(super) fn check_records(&self, partition: &Partition, on_disk: &OnDisk) -> Result<(), StoreError> {
         let (mut in_segments, start) = (on_disk.log.end(), on_disk.start);
         // Without segments, the log begins with the journal's first batch. As a leader, it would have its followers
-        // delete everything before that.
-        if !has_segments(on_disk) && partition.spec.borrow().role != Role::Alone {
+        // delete everything before that. A sole replica may begin there, unless it is known to have had segments.
+        let had_segments =
+            !partition.is_kept_aside() && self.contents.flushed_to(partition.id).is_some_and(|to| to > start);
+        if !has_segments(on_disk) && (had_segments || partition.spec.borrow().role != Role::Alone) {
             in_segments = in_segments.min(start);
         }
         let in_journal = |recovered: &Recovered| {

@@ -6,14 +6,13 @@
 //! | `left_out_batches` | reads flushed records from the journal again, if the segments lack them |
 //! | `clean_shutdown`, `power_loss`, `older_version` | how the last process ended, and what that invalidates |
 //! | `load`, `load_queue` | loads a partition |
-//! | `from_state`, `directory_names` | a load that does not read the directory |
+//! | `from_state` | a load that does not read the directory |
 //! | `directory_files`, `log_end`, `segment_marks`, `missing_indexes` | a load that reads it |
 //! | `unsynced_files` | makes durable what a load has accepted |
 //! | `missing_records`, `missing_segments`, `holes`, `refused_partitions` | refuses a log that has lost records, and keeps its part of the journal |
 
 pub(crate) mod clean_shutdown;
 mod directory_files;
-pub(crate) mod directory_names;
 mod from_state;
 mod holes;
 pub(crate) mod journal_contents;
@@ -48,7 +47,6 @@ use crate::journal::Journal;
 use crate::lifecycle::Lifecycle;
 use crate::partition::map::Partitions;
 use crate::partition::truncation_lock::Turns;
-use crate::recovery::directory_names::DirectoryNames;
 use crate::recovery::journal_contents::JournalContents;
 use crate::recovery::load_queue::Loads;
 use crate::recovery::refused_partitions::RefusedRecords;
@@ -57,7 +55,6 @@ use crate::segments::SegmentWriter;
 use crate::types::StoreOptions;
 use coreline_io::Runtime;
 use std::rc::Rc;
-use std::sync::Arc;
 
 /// Loads partitions from their files and from the journal.
 pub(crate) struct Loader<R: Runtime> {
@@ -82,7 +79,6 @@ pub(crate) struct Loader<R: Runtime> {
     commits: Rc<Committer<R>>,
     contents: Rc<JournalContents>,
     refused: Rc<RefusedRecords<R>>,
-    names: Arc<DirectoryNames>,
     loads: Loads,
 }
 
@@ -106,7 +102,6 @@ impl<R: Runtime> Loader<R> {
         commits: &Rc<Committer<R>>,
         contents: &Rc<JournalContents>,
         refused: &Rc<RefusedRecords<R>>,
-        names: Arc<DirectoryNames>,
     ) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),
@@ -130,7 +125,6 @@ impl<R: Runtime> Loader<R> {
             commits: Rc::clone(commits),
             contents: Rc::clone(contents),
             refused: Rc::clone(refused),
-            names,
             loads: Loads::new(common.options.unflushed_bytes_max),
         })
     }

@@ -286,33 +286,10 @@ impl<R: Runtime> SegmentWriter<R> {
         Ok(())
     }
 
-    /// Called before the first write after a load. Ends the process if the newest segment is missing: a load that used
-    /// the partition's state has not read the files, and the next one would come here again. So all states are
-    /// removed before, since other partitions may have lost files too, and the segments are listed. The next loads look for
-    /// them then, and only such partitions are refused.
-    pub(super) async fn find_files(self: &Rc<Self>, partition: &Rc<Partition>) -> IoResult<()> {
-        if partition.with(|log| log.files.take_unseen()) != Some(true) {
-            return Ok(());
-        }
-        let newest = partition.with(|log| log.segments.iter().rev().find(|s| s.is_on_disk()).map(|s| s.base));
-        let Some(base) = newest.flatten() else { return Ok(()) };
-        match self.files.open_segment(partition, base).await {
-            Err(error) if error.kind == IoErrorKind::NotFound => {
-                let _ = self.states.remove_all().await;
-                // In a box: otherwise the future of each write would have space for it.
-                Box::pin(self.lists.write()).await;
-                Err(self.lifecycle.write_failed(error))
-            }
-            // The write meets any other error, too.
-            _ => Ok(()),
-        }
-    }
-
-    /// Creates the partition's directory with the topic's id in it, unless it exists. After a load, this checks whether
-    /// its files are there.
+    /// Creates the partition's directory with the topic's id in it, unless it exists.
     pub(crate) async fn make_dir(self: &Rc<Self>, partition: &Rc<Partition>) -> IoResult<()> {
         if partition.with(|log| log.files.has_directory()) != Some(false) {
-            return self.find_files(partition).await;
+            return Ok(());
         }
         let guard = self.files.side_files(partition);
         let made = async {

@@ -97,9 +97,6 @@ impl<R: Runtime> SegmentWriter<R> {
             let (guard, dir) = (self.files.side_files(partition), self.files.dir(partition));
             if is_new {
                 guard.first_files().for_each(|(path, text)| guard.stage(&mut files, path, text.into_bytes()));
-            } else {
-                // Otherwise, a directory that is lost would be created again, without the topic's id.
-                self.find_files(partition).await?;
             }
             written.push((partition, is_new, epochs.is_some()));
             // An existing file is replaced by a rename, so that a crash leaves either the old or the new one.

@@ -15,10 +15,10 @@ use coreline_formats::ids::{Offset, PartitionId};
 use coreline_formats::log::journal::{Entry, FRAME_HEADER_LEN, FrameBuilder, Lap};
 use coreline_formats::log::log_config::{Durability, LogConfig};
 use coreline_formats::log::segment::{FileKind, file_name};
-use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimOptions, SimWorld};
+use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimWorld};
 use coreline_io::{BLOCK, Clock, IoErrorKind, TaskGroup, Tasks};
 use futures_util::FutureExt;
-use futures_util::future::{join_all, select};
+use futures_util::future::select;
 use std::cell::Cell;
 use std::path::PathBuf;
 use std::pin::pin;
@@ -75,33 +75,6 @@ fn what_is_known_is_not_looked_at() {
             assert_eq!(numbers(&store, count as i64 - 2).await, (count - 2..count + 3).collect::<Vec<_>>());
         });
     }
-}
-
-/// None of these loads waits for the disk. To see it fail, let `spawn_load` never yield.
-#[test]
-fn others_run_while_many_partitions_with_states_are_loaded() {
-    const PARTITIONS: u32 = 100;
-    let world = SimWorld::new(56, SimOptions { yield_one_in: 1, ..SimOptions::default() });
-    let node = world.node("a");
-    world.block_on(async {
-        let store = open(&node, &Fatals::default(), PARTITIONS, 0).await;
-        let appends = join_all((0..PARTITIONS).map(|n| store.append(id(n), batch_of(&[0], 100), LOCAL))).await;
-        assert!(appends.iter().all(Result::is_ok));
-        let all = (0..PARTITIONS).map(|n| store.partitions.get_active(id(n)).expect("assigned")).collect();
-        assert!(store.flusher.flush_round(all).await.is_empty(), "all are flushed");
-    });
-    die(&node, CrashKind::Kill);
-    world.block_on(async {
-        let store = open(&node, &Fatals::default(), PARTITIONS, 0).await;
-        assert_eq!(store.states.recovered_ends().len(), PARTITIONS as usize);
-        (0..PARTITIONS).for_each(|n| store.log(id(n)).start_load());
-        let loaded =
-            || (0..PARTITIONS).filter(|n| store.partitions.get_active(id(*n)).expect("assigned").is_ready()).count();
-        while loaded() == 0 {
-            node.runtime().yield_now().await;
-        }
-        assert!(loaded() < PARTITIONS as usize, "this task had to wait for all of them");
-    });
 }
 
 /// Every start of a node begins a new leader epoch in each partition that is written to.

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! flush of a partition    batches ─▶ sync ─▶ the state up to there, durable in this file ─▶ the journal frees its copy
-//! load after a crash      the state, then the journal's batches after it: no file is opened, read or written
+//! load after a crash      the state, then the journal's batches after it: no file is opened, and one length is checked
 //! ```
 //! A load uses a state without reading the files. So the state must cover everything that the journal has freed, and
 //! nothing that is not synced. Two rules ensure this:

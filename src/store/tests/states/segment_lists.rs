@@ -202,49 +202,44 @@ fn a_directory_that_is_missing_after_a_crash_refuses_its_partition() {
     });
 }
 
-/// The load after a crash uses the partition's state, and does not see that the directory has gone since startup. The first
-/// write to it does: of records, or of the log start. To see it fail, let `find_files` return at once.
+/// The partition has a state and no list yet, and the journal has at most its last 2 records.
 #[test]
-fn a_lost_directory_ends_the_process_only_once() {
-    for moves_start in [false, true] {
+fn segments_that_are_lost_after_a_crash_refuse_their_partition_and_end_no_process() {
+    type Harm = fn(&SimNode, &[(PathBuf, Vec<u8>)]);
+    let harms: [(&str, Harm); 4] = [
+        ("the newest", |node, segments| assert!(node.remove_path(&segments[1].0))),
+        ("its end", |node, segments| node.put_file(&segments[1].0, &segments[1].1[..4096])),
+        ("all", |node, segments| segments.iter().for_each(|(path, _)| assert!(node.remove_path(path)))),
+        ("the directory", |node, _| assert!(node.remove_path(segment(0).parent().expect("a directory")))),
+    ];
+    for ((what, harm), end) in harms.into_iter().flat_map(|harm| [(harm, 40), (harm, 42)]) {
         let (world, node) = world(77);
-        let fatals = Fatals::default();
-        world.block_on(async {
-            let store = open(&node, &fatals, 2, 0).await;
-            for n in 0..2 {
-                store.append(id(n), batch_of(&[0], 100), LOCAL).await.expect("acked");
-                flush(&store, id(n)).await;
+        with_store(&world, &node, async |store| {
+            for number in 0..40 {
+                store.append(id(0), batch_of(&[number], 4_000), LOCAL).await.expect("acked");
             }
-            if moves_start {
-                store.log(id(0)).delete_local_records(Offset(1)).await.expect("deleted");
+            flush(&store, id(0)).await;
+            assert_eq!(wrap_journal(&world, &store, id(1)).await, WRAPS);
+            for number in 40..end {
+                store.append(id(0), batch_of(&[number], 100), LOCAL).await.expect("acked");
             }
+            assert!(store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
         });
         restart(&node);
-        let directory = segment(0).parent().expect("a directory").to_path_buf();
-        let mut taken = Vec::new();
-        for epoch in 1..4 {
-            taken.push(world.block_on(async {
-                let store = open(&node, &fatals, 2, epoch).await;
-                assert_eq!(node.remove_path(&directory), epoch == 1);
-                run_task(&node, async move {
-                    let mut taken = Vec::new();
-                    for n in 0..2 {
-                        taken.push(store.append(id(n), batch_of(&[1], 100), LOCAL).await.is_ok());
-                    }
-                    store
-                        .flusher
-                        .flush_round((0..2).map(|n| store.partitions.get_active(id(n)).expect("assigned")).collect())
-                        .await;
-                    taken
-                })
-                .await
-            }));
+        let (all, segments) = (files(&node, ""), files(&node, ".log"));
+        assert_eq!(segments.len(), 2);
+        harm(&node, &segments);
+        for _ in 0..2 {
+            with_store(&world, &node, async |store| {
+                let refused = store.append(id(0), batch_of(&[99], 100), LOCAL).await.expect_err(what);
+                assert_eq!(refused.code, ErrorCode::KafkaStorageError, "{what}, {end}: {refused}");
+                assert_eq!(wrap_journal(&world, &store, id(1)).await, WRAPS, "{what}, {end}");
+            });
+            assert_eq!(node.exited(), None, "{what}, {end}");
             restart(&node);
         }
-        let expected = [None, Some(vec![false, true]), Some(vec![false, true])];
-        assert_eq!(taken, expected, "moves the log start: {moves_start}");
-        assert_eq!(fatals.take(), [FatalReason::SegmentWrite], "moves the log start: {moves_start}");
-        assert!(!node.files().iter().any(|(path, _)| path.starts_with(&directory)), "{:?}", node.files());
+        all.iter().for_each(|(path, bytes)| node.put_file(path, bytes));
+        served(&world, &node, 0, end as i64);
     }
 }
 
