@@ -369,7 +369,7 @@ impl<R: Runtime> Reader<R> {
         };
         let (end, version) = self.partitions.with_log(&partition, look_up)??;
         if version.is_none()
-            || Box::pin(self.is_end_of_epoch(id, epoch, end.end_offset)).await
+            || Box::pin(self.is_end_of_epoch(id, epoch, end.end_offset)).await?
             || version != partition.with(|log| log.segments.version())
         {
             return Ok(end);
@@ -390,23 +390,31 @@ impl<R: Runtime> Reader<R> {
     }
 
     /// Returns false if a batch next to `end` shows that `epoch` does not end there. Kafka's file of leader epochs has no checksum, and
-    /// followers and consumers go back to the offset that it gives.
-    async fn is_end_of_epoch(self: &Rc<Self>, id: PartitionId, epoch: LeaderEpoch, end: Offset) -> bool {
+    /// followers and consumers go back to the offset that it gives. So they get an error while such a batch cannot be read.
+    async fn is_end_of_epoch(
+        self: &Rc<Self>,
+        id: PartitionId,
+        epoch: LeaderEpoch,
+        end: Offset,
+    ) -> Result<bool, ReadError> {
         for offset in [Offset(end.0 - 1), end] {
             let isolation = Isolation::Replica;
             let request =
                 ReadRequest { offset, max_bytes: 1, at_least_one: true, isolation, current_leader_epoch: None };
-            // The offset may be before the log start. Corrupt batches are reported by the read.
-            let Ok((read, _)) = self.read_next(id, &request, &DiskWaits::default()).await else { continue };
+            let (read, _) = match self.read_next(id, &request, &DiskWaits::default()).await {
+                // The offset may be before the log start.
+                Err(error) if error.code == ErrorCode::OffsetOutOfRange => continue,
+                read => read?,
+            };
             let head: Vec<u8> = read.records.iter().flatten().copied().take(batch::HEADER_LEN).collect();
             if let Ok(header) = batch::parse_header(&head)
                 && header.partition_leader_epoch.0 >= 0
                 && (header.last_offset() < end) != (header.partition_leader_epoch <= epoch)
             {
-                return false;
+                return Ok(false);
             }
         }
-        true
+        Ok(true)
     }
 
     pub(crate) async fn producers(self: &Rc<Self>, id: PartitionId) -> Result<Vec<ProducerInfo>, ReadError> {

@@ -9,7 +9,7 @@ use coreline_formats::log::batch::{self, BatchBuilder, Compression};
 use coreline_formats::log::known_gaps::GAPS_FILE;
 use coreline_formats::log::log_start;
 use coreline_io::Clock;
-use coreline_io::sim::{SimNode, SimWorld};
+use coreline_io::sim::{DiskOp, SimNode, SimWorld};
 use std::path::PathBuf;
 
 const RECORDS: u64 = 60;
@@ -183,8 +183,8 @@ fn a_corrupt_file_that_reveals_losses_refuses_the_start_until_it_is_removed() {
     }
 }
 
-#[test]
-fn a_corrupt_file_of_leader_epochs_sends_nobody_to_a_wrong_offset() {
+/// Returns a stopped node whose partition has 20 records of each of the leader epochs 0 to 2.
+fn with_three_epochs() -> (SimWorld, SimNode) {
     let (world, node) = world(1);
     for epoch in 0..3 {
         world.block_on(async {
@@ -196,6 +196,27 @@ fn a_corrupt_file_of_leader_epochs_sends_nobody_to_a_wrong_offset() {
         });
         restart(&node);
     }
+    (world, node)
+}
+
+#[test]
+fn the_end_of_an_epoch_is_not_told_while_it_cannot_be_checked() {
+    let (world, node) = with_three_epochs();
+    world.block_on(async {
+        let store = open(&node, &Fatals::default(), 1, 9).await;
+        store.log(id(0)).load_local_offsets().await.expect("loads");
+        node.disk_faults(|f| f.fail_every(DiskOp::Read, ".log"));
+        let error = store.log(id(0)).local_epoch_end(LeaderEpoch(0), None).await.expect_err("it is unchecked");
+        assert_eq!(error.code, ErrorCode::KafkaStorageError);
+        node.disk_faults(|f| f.clear());
+        let end = store.log(id(0)).local_epoch_end(LeaderEpoch(0), None).await.expect("it is checked");
+        assert_eq!(end.end_offset, Offset(20));
+    });
+}
+
+#[test]
+fn a_corrupt_file_of_leader_epochs_sends_nobody_to_a_wrong_offset() {
+    let (world, node) = with_three_epochs();
     let file = path("leader-epoch-checkpoint");
     assert_eq!(node.file_contents(&file).expect("epochs"), b"0\n3\n0 0\n1 20\n2 40\n");
     for (entries, is_right) in [
