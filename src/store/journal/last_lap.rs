@@ -107,9 +107,11 @@ pub(crate) async fn forget_needed<R: Runtime>(rt: &R, data_dir: &Path) -> IoResu
         entries => entries?,
     };
     for entry in entries {
-        let begun = read(rt, &data_dir.join("journal").join(&entry.name)).await;
-        if begun.is_ok_and(|begun| begun.is_some_and(|begun| !begun.is_over())) {
-            rt.remove_file(&notes.join(&entry.name)).await?;
+        match read(rt, &data_dir.join("journal").join(&entry.name)).await {
+            Ok(Some(begun)) if !begun.is_over() => rt.remove_file(&notes.join(&entry.name)).await?,
+            Err(StoreError::Io { source, .. }) => return Err(source),
+            // A corrupt note stays, and is named when its journal is opened.
+            _ => {}
         }
     }
     rt.sync_dir(&notes).await

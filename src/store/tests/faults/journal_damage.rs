@@ -286,8 +286,10 @@ fn a_journal_that_an_older_version_has_removed_is_not_missed() {
         assert_eq!(world.block_on(open_unflushed(&node)).is_err(), how.is_some(), "{how:?}");
         node.crash_by(CrashKind::Kill);
         node.restart();
-        let removed = world.block_on(remove_outdated_notes(&node.runtime(), Path::new(SimNode::DATA_DIR)));
-        removed.expect("the disk works");
+        let remove = || world.block_on(remove_outdated_notes(&node.runtime(), Path::new(SimNode::DATA_DIR)));
+        node.disk_faults(|f| f.fail_next(DiskOp::Read, NOTE));
+        remove().expect_err("the note may still count");
+        remove().expect("the disk works");
         assert_eq!(node.file_contents(NOTE).is_none(), how.is_some(), "the note of a clean shutdown stays: {how:?}");
         world.block_on(open_unflushed(&node)).expect("opens");
     }
