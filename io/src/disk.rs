@@ -161,6 +161,11 @@ pub trait Disk {
     /// call can replace many syncs, but it also waits for data of other processes. After an error, act as for
     /// [`File::sync_data`].
     fn sync_file_system(&self, path: &Path) -> impl Future<Output = IoResult<()>>;
+    /// Makes [`Disk::sync_file_system`] report all writes that fail from now on on the file system of the directory `dir`.
+    /// Otherwise its first call misses those of which another program has been told.
+    fn watch_file_system(&self, _dir: &Path) -> impl Future<Output = IoResult<()>> {
+        std::future::ready(Ok(()))
+    }
     /// Returns an upper bound for the bytes in the page cache that [`Disk::sync_file_system`] would write; 0 if it is unknown.
     fn dirty_bytes(&self) -> u64 {
         0

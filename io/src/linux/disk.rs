@@ -126,6 +126,10 @@ impl Disk for LinuxRuntime {
         self.call("syncfs", path, file_calls::sync_file_system).await
     }
 
+    async fn watch_file_system(&self, dir: &Path) -> IoResult<()> {
+        self.call("open", dir, file_calls::watch_file_system).await
+    }
+
     fn dirty_bytes(&self) -> u64 {
         // The kernel answers from counters, without a disk or a lock.
         let text = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();

@@ -68,19 +68,23 @@ pub(super) fn write_new_files(files: &[(PathBuf, Vec<u8>)]) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns a directory on the file system of `path` that stays open for the life of the process.
+/// Returns a directory on the file system of `dir` that stays open for the life of the process: one for each disk.
 ///
 /// `syncfs` reports the errors since its descriptor was opened or last used. A new descriptor would miss one that another program has
 /// been told of in the meantime.
-fn error_witness(path: &Path, device: u64) -> io::Result<Arc<fs::File>> {
+fn error_witness(dir: &Path, device: u64) -> io::Result<Arc<fs::File>> {
     static OPEN: Mutex<BTreeMap<u64, Arc<fs::File>>> = Mutex::new(BTreeMap::new());
     let open = || OPEN.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(known) = open().get(&device) {
         return Ok(Arc::clone(known));
     }
     // Not under the lock: one hung disk must not stop the others.
-    let directory = Arc::new(fs::File::open(parent_of(path))?);
+    let directory = Arc::new(fs::File::open(dir)?);
     Ok(Arc::clone(open().entry(device).or_insert(directory)))
+}
+
+pub(super) fn watch_file_system(dir: &Path) -> io::Result<()> {
+    error_witness(dir, fs::metadata(dir)?.dev()).map(drop)
 }
 
 /// Calls `syncfs`, then `fdatasync` on `path`. If data was only overwritten, XFS flushes the device's cache only for
@@ -91,7 +95,7 @@ pub(super) fn sync_file_system(path: &Path) -> io::Result<()> {
     if metadata.is_dir() {
         return Err(io::Error::from_raw_os_error(libc::EISDIR));
     }
-    let witness = error_witness(path, metadata.dev())?;
+    let witness = error_witness(parent_of(path), metadata.dev())?;
     // SAFETY: the descriptor belongs to a live file.
     #[allow(unsafe_code)]
     let synced = unsafe { libc::syncfs(witness.as_raw_fd()) };

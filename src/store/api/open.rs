@@ -55,6 +55,8 @@ impl<R: Runtime> LogStore<R> {
         }
         let saved_states = SavedStates::read(rt, &journal_dir(options)).await;
         let replay = replay(rt, options, &|id| saved_states.as_ref()?.end_of(id)).await?;
+        // The replay has created the directory, and has synced its own writes.
+        rt.watch_file_system(&options.data_dir).await.map_err(StoreError::io("watch the disk for failed writes"))?;
         let journal = Journal::new(&common, replay.ring, replay.costs);
         let refused_files = list_refused(rt, journal.dir()).await?;
         let states = StateCheckpoints::new(&common, journal.dir());
