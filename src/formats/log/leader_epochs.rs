@@ -62,7 +62,8 @@ impl LeaderEpochs {
 
     /// The epoch of the record at `offset`.
     pub fn epoch_of(&self, offset: Offset) -> Option<LeaderEpoch> {
-        self.entries.iter().rfind(|e| e.start <= offset).map(|e| e.epoch)
+        let begun = self.entries.partition_point(|e| e.start <= offset);
+        self.entries[..begun].last().map(|e| e.epoch)
     }
 
     /// The answer to OffsetForLeaderEpoch: the largest epoch at or below `epoch`, and the first offset after it.
