@@ -378,7 +378,12 @@ impl FileBuilder {
         self.frame = FrameBuilder::reusing(frame.into_memory().unwrap_or_default());
     }
 
-    /// Returns the file and the number of its frames: none without entries.
+    /// Removes and returns the frames that are complete, for a file that is too large for memory.
+    pub fn take_complete(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.bytes)
+    }
+
+    /// Returns the file, without what was taken, and the number of its frames: none without entries.
     pub fn finish(mut self) -> (Vec<u8>, u64) {
         if !self.frame.is_empty() {
             self.end_frame();

@@ -98,7 +98,7 @@ impl<R: Runtime> Loader<R> {
         let Some((batches, log_start)) = part else { return Ok(()) };
         let mut file = self.refused.create(id, log_start).await?;
         if let Err(error) = Box::pin(self.copy_batches(id, &batches, &mut file)).await {
-            self.refused.discard(file).await;
+            self.refused.discard(id).await;
             return Err(error);
         }
         self.refused.keep(file).await?;
@@ -167,7 +167,7 @@ impl<R: Runtime> Loader<R> {
         id: PartitionId,
         mut found: impl AsyncFnMut(Entry) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        // The files of older laps may be in use again.
+        // The files of older laps may be in use again. Before a load, only a deletion releases batches that were left out.
         let Some(oldest) = self.journal.oldest_lap_of(id) else { return Ok(()) };
         for lap in self.contents.laps().iter().filter(|lap| oldest <= lap.lap) {
             let file = open(&self.rt, self.journal.dir(), lap.file).await?;

@@ -22,7 +22,7 @@ use crate::recovery::journal_contents::{JournalContents, Keep, Recovered};
 use crate::types::{StoreError, StoreOptions};
 use bytes::Bytes;
 use coreline_formats::ids::{Offset, PartitionId};
-use coreline_formats::log::journal::{Entry, FrameBuilder, Lap};
+use coreline_formats::log::journal::{Entry, FileBuilder, Lap};
 use coreline_formats::log::partition_metadata;
 use coreline_formats::protocol::topic_name::STRAY_SUFFIX;
 use coreline_io::{File, IoError, IoErrorKind, IoResult, OpenOptions, Runtime};
@@ -41,31 +41,27 @@ const DAMAGED: &str = ".damaged";
 
 /// The first and the last entry.
 const BORDER: Entry = Entry::LiveFrom { lap: LAP, frames_before: None };
-/// A frame ends once it has this size. It is in memory until then.
-const FRAME_BYTES: usize = 1 << 20;
 
 /// The file of a partition while it is written, under another name.
 pub(super) struct NewFile<R: Runtime> {
     id: PartitionId,
     file: R::File,
-    frame: FrameBuilder,
-    frames: u64,
+    frames: FileBuilder,
+    /// The bytes that are written.
     len: u64,
 }
 
 impl<R: Runtime> NewFile<R> {
     /// Adds a batch that takes the offsets from `base_offset` on.
     pub(super) async fn push(&mut self, base_offset: Offset, bytes: Bytes) -> Result<(), StoreError> {
-        self.frame.push(&Entry::Batches { partition: self.id, base_offset, bytes });
-        if self.frame.bytes() >= FRAME_BYTES { self.end_frame().await.map_err(unwritable()) } else { Ok(()) }
-    }
-
-    async fn end_frame(&mut self) -> IoResult<()> {
-        let frame = std::mem::take(&mut self.frame).finish(LAP, self.frames).bytes;
+        self.frames.push(&Entry::Batches { partition: self.id, base_offset, bytes });
+        let complete = Bytes::from(self.frames.take_complete());
+        if complete.is_empty() {
+            return Ok(());
+        }
         let at = self.len;
-        self.frames += 1;
-        self.len += frame.len() as u64;
-        self.file.write_at(at, &[frame]).await
+        self.len += complete.len() as u64;
+        self.file.write_at(at, &[complete]).await.map_err(unwritable())
     }
 }
 
@@ -128,18 +124,19 @@ impl<R: Runtime> RefusedRecords<R> {
         let flushed =
             self.contents.flushed_to(id).map(|to| Entry::Flushed { partition: id, to: Offset(to), mark: None });
         let start = log_start.map(|start| Entry::LogStart { partition: id, start: Offset(start) });
-        let mut frame = FrameBuilder::default();
-        [BORDER].into_iter().chain(flushed).chain(start).for_each(|entry| frame.push(&entry));
-        Ok(NewFile { id, file, frame, frames: 0, len: 0 })
+        let mut frames = FileBuilder::new(LAP, 0);
+        [BORDER].into_iter().chain(flushed).chain(start).for_each(|entry| frames.push(&entry));
+        Ok(NewFile { id, file, frames, len: 0 })
     }
 
     /// Makes a file durable, in the place of the partition's earlier one.
-    pub(super) async fn keep(&self, mut new: NewFile<R>) -> Result<(), StoreError> {
-        let id = new.id;
+    pub(super) async fn keep(&self, new: NewFile<R>) -> Result<(), StoreError> {
+        let NewFile { id, file, mut frames, len } = new;
+        frames.push(&BORDER);
+        let (rest, _) = frames.finish();
         let kept = async {
-            new.frame.push(&BORDER);
-            new.end_frame().await?;
-            new.file.sync_data().await?;
+            file.write_at(len, &[Bytes::from(rest)]).await?;
+            file.sync_data().await?;
             // Not later: if the rename fails, the file may be there nevertheless.
             self.names.borrow_mut().insert(file_name(id));
             self.rt.rename(&self.unfinished_path(id), &self.path(id)).await?;
@@ -147,13 +144,13 @@ impl<R: Runtime> RefusedRecords<R> {
         };
         let Err(error) = kept.await else { return Ok(()) };
         self.lifecycle.check_device(&error);
-        self.discard(new).await;
+        self.discard(id).await;
         Err(unwritable()(error))
     }
 
     /// Frees the space of a file that could not be completed. One that stays is overwritten by the next attempt.
-    pub(super) async fn discard(&self, new: NewFile<R>) {
-        drop(self.rt.remove_file(&self.unfinished_path(new.id)).await);
+    pub(super) async fn discard(&self, id: PartitionId) {
+        drop(self.rt.remove_file(&self.unfinished_path(id)).await);
     }
 
     /// Returns the names of the partition's files.
