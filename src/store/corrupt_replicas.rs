@@ -2,12 +2,13 @@
 //! report here; [`crate::replicas`] acts on the reports.
 
 use crate::common::Common;
+use crate::failing_partitions::FailingPartitions;
 use crate::partition::Partition;
 use crate::types::Role;
 use coreline_formats::ids::PartitionId;
 use coreline_io::sync::{Notified, Notify};
 use coreline_io::{Monotonic, Runtime, TaskGroup};
-use coreline_jobs::{Jobs, Kind};
+use coreline_jobs::Kind;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -16,7 +17,8 @@ use std::time::Duration;
 /// Time from a failed read to the check of its segment. A device that fails for a moment must not cost a whole copy.
 const CHECK_AFTER: Duration = Duration::from_secs(60);
 
-/// How long a partition counts as unreadable after a read has failed. Clients that wait for the records try again sooner.
+/// A partition counts as unreadable for 1 to 2 times this long after a read has failed. Clients that wait for the records try
+/// again sooner.
 const REPORTED_FOR: Duration = Duration::from_secs(10);
 
 /// A failed read of a log in use.
@@ -32,9 +34,8 @@ pub(crate) struct FailedRead {
 /// The replicas of a shard that are known or suspected to be corrupt.
 pub(crate) struct Damage<R: Runtime> {
     rt: R,
-    jobs: Jobs,
-    /// The partitions whose readers are stuck, each with the time of its last failed read.
-    unreadable: RefCell<BTreeMap<PartitionId, Monotonic>>,
+    /// The partitions whose readers are stuck. While there are any, a task forgets those whose reads no longer fail.
+    unreadable: FailingPartitions,
     /// Partitions whose files are corrupt. True if nothing may load them until the files are set aside, and no leader may
     /// count on those that are in use.
     damaged: RefCell<BTreeMap<PartitionId, bool>>,
@@ -54,8 +55,7 @@ impl<R: Runtime> Damage<R> {
     pub(crate) fn new(common: &Common<R>) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),
-            jobs: common.options.jobs.clone(),
-            unreadable: RefCell::default(),
+            unreadable: FailingPartitions::new(&common.options.jobs, Kind::Repair),
             damaged: RefCell::default(),
             found: Notify::default(),
             failed_reads: RefCell::default(),
@@ -142,23 +142,21 @@ impl<R: Runtime> Damage<R> {
 
     /// Reports a stuck job for as long as readers get an error. Nothing else would tell the operator of a sole replica.
     pub(crate) fn reader_is_stuck(self: &Rc<Self>, partition: &Partition, cause: &str) {
-        let id = partition.id;
-        if self.unreadable.borrow_mut().insert(id, self.rt.now()).is_some() {
-            return;
-        }
-        let job = self.jobs.track(Kind::Repair, partition.dir_name());
-        job.blocked(
+        let has_task = !self.unreadable.is_empty();
+        self.unreadable.given_up(
+            partition,
             format_args!("records cannot be read: {cause}"),
             "check the disk; a replica with enough others is replaced, and otherwise restore the file from a backup",
         );
+        if has_task {
+            return;
+        }
         let this = Rc::clone(self);
         drop(self.rt.spawn(TaskGroup::Background, "report failed reads", async move {
-            let age = || this.rt.now().since(this.unreadable.borrow()[&id]);
-            while let Some(rest) = REPORTED_FOR.checked_sub(age()).filter(|rest| !rest.is_zero()) {
-                this.rt.sleep(rest).await;
+            while !this.unreadable.is_empty() {
+                this.rt.sleep(REPORTED_FOR).await;
+                this.unreadable.end_pass();
             }
-            this.unreadable.borrow_mut().remove(&id);
-            drop(job);
         }));
     }
 

@@ -1,4 +1,4 @@
-//! The partitions on which the cleaner or retention fails, as jobs that wait. Those on which it works cost nothing.
+//! The partitions on which the cleaner, retention or reads fail, as jobs that wait. Those on which it works cost nothing.
 
 use crate::partition::Partition;
 use coreline_formats::ids::PartitionId;
@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-/// The failures of one kind of background work of a store.
+/// The failures of one kind of work of a store.
 #[derive(Debug)]
 pub(crate) struct FailingPartitions {
     jobs: Jobs,
@@ -37,7 +37,7 @@ impl FailingPartitions {
         self.with_job(partition, |job| job.waits_for(cause, next_step));
     }
 
-    /// Notes a failure after which the work is not tried again.
+    /// Notes a failure that only an operator or a repair ends.
     pub(crate) fn given_up(&self, partition: &Partition, cause: impl Display, next_step: &str) {
         self.with_job(partition, |job| job.blocked(cause, next_step));
     }
@@ -50,6 +50,10 @@ impl FailingPartitions {
     /// Forgets the partitions that have not failed during a pass over all of them.
     pub(crate) fn end_pass(&self) {
         self.by_id.borrow_mut().retain(|_, failing| std::mem::take(&mut failing.is_recent));
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_id.borrow().is_empty()
     }
 
     fn with_job(&self, partition: &Partition, tell: impl FnOnce(&Job)) {

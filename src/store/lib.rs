@@ -14,8 +14,8 @@
 //! | 1 | `read_budget` | `ReadBudget` | shares the disk between commits and bulk reads |
 //! | 1 | `lifecycle`, `common` | `Lifecycle` | open, closing or stopped; failed writes and a full disk |
 //! | 2 | `disk_reserve` | `Reserve` | disk space for deletions on a full disk |
+//! | 2 | `failing_partitions` | `FailingPartitions` | partitions on which compaction, retention or readers are stuck |
 //! | 2 | `corrupt_replicas` | `Damage` | reports of corrupt replicas and failed reads |
-//! | 2 | `failing_partitions` | `FailingPartitions` | partitions on which compaction or retention is stuck |
 //! | 2 | `cleaner_queue` | `CleanerQueue` | partitions that wait for compaction |
 //! | 2 | `cache` | `BatchCache` | flushed batches in memory |
 //! | 2 | `journal` | `Journal` | the write-ahead log: its ring of files and its size limit |

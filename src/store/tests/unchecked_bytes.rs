@@ -11,6 +11,7 @@ use coreline_formats::log::log_start;
 use coreline_io::Clock;
 use coreline_io::sim::{DiskOp, SimNode, SimWorld};
 use std::path::PathBuf;
+use std::time::Duration;
 
 const RECORDS: u64 = 60;
 
@@ -87,6 +88,24 @@ fn a_flipped_bit_of_a_batch_reaches_no_consumer() {
             assert_eq!(count as i64, header.base_offset.0, "the records before bit {bit} are served");
         }
     }
+}
+
+#[test]
+fn a_partition_is_reported_as_long_as_its_reads_fail() {
+    let (world, node) = filled(0);
+    assert!(node.flip_bit(&segments(&node)[0], 2_000..2_001));
+    with_store(&world, &node, async |store| {
+        let stuck = || Vec::from_iter(store.options.jobs.stuck().into_iter().map(|job| job.subject));
+        for _ in 0..2 {
+            for _ in 0..5 {
+                store.log(id(0)).read_local(request(0, 1)).await.expect_err("it is corrupt");
+                node.runtime().sleep(Duration::from_secs(9)).await;
+                assert_eq!(stuck(), ["topic0-0"]);
+            }
+            node.runtime().sleep(Duration::from_secs(20)).await;
+            assert!(stuck().is_empty());
+        }
+    });
 }
 
 #[test]
