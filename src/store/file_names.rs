@@ -13,7 +13,7 @@ pub(crate) const CHECKPOINT_FILE: &str = "cleaner-offset-checkpoint";
 /// The segments that have a transaction index, with the entry count and checksum of each index. May be missing if there
 /// are none.
 pub(crate) const TXN_INDEXES_FILE: &str = "transaction-index-checkpoint";
-/// A hexadecimal number that changes before the partition's segments are compacted or truncated.
+/// A number that changes before the partition's segments are compacted or truncated.
 pub(crate) const REWRITTEN_FILE: &str = "segments-rewritten";
 /// The suffix that Kafka adds to the name of a file that is to be deleted.
 pub(crate) const DELETED_FILE_SUFFIX: &str = ".deleted";

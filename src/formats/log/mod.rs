@@ -25,6 +25,7 @@ mod record_numbers;
 mod record_scan;
 pub mod recovery_time;
 pub mod retention;
+pub mod rewrite_number;
 pub mod salvage_command;
 mod schema_check;
 pub mod schema_ids;

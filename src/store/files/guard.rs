@@ -19,8 +19,8 @@ use crate::partition::{Partition, Piece, Segment};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::log::known_gaps::{GAPS_FILE, KnownGaps};
 use coreline_formats::log::log_config::Durability;
-use coreline_formats::log::partition_metadata;
 use coreline_formats::log::segment::{FileKind, parse_file_name};
+use coreline_formats::log::{partition_metadata, rewrite_number};
 use coreline_io::{IoErrorKind, IoResult, OpenOptions, Runtime};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -217,8 +217,12 @@ impl<R: Runtime, S: Scope> WriteGuard<'_, R, S> {
     /// Gives the directory a new rewrite number. Must be called before segments are joined or truncated: of older
     /// segment lists, only the first segment can be checked afterwards.
     pub(crate) async fn mark_rewritten(&self) -> IoResult<()> {
-        let number = self.files.rt.next_u64().clamp(1, u64::MAX - 1);
-        let written = self.write_atomic(&self.dir().join(REWRITTEN_FILE), format!("{number:016x}\n").as_bytes()).await;
+        self.write_rewrite_number(self.files.rt.next_u64().clamp(1, u64::MAX - 1)).await
+    }
+
+    pub(crate) async fn write_rewrite_number(&self, number: u64) -> IoResult<()> {
+        let text = rewrite_number::encode(number);
+        let written = self.write_atomic(&self.dir().join(REWRITTEN_FILE), text.as_bytes()).await;
         written.map_err(|error| self.files.lifecycle.partition_file_failed(error))?;
         self.files.lists.set_rewrite(self.partition.id, number);
         Ok(())

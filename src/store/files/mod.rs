@@ -32,8 +32,8 @@ use crate::partition::Partition;
 use crate::types::{StoreError, StoreOptions};
 use bytes::Bytes;
 use coreline_formats::log::known_gaps::{GAPS_FILE, KnownGaps};
-use coreline_formats::log::log_start;
 use coreline_formats::log::segment::{FileKind, file_name};
+use coreline_formats::log::{log_start, rewrite_number};
 use coreline_io::{DirContents, DirEntry, File, IoError, IoErrorKind, IoResult, Runtime};
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
@@ -206,14 +206,20 @@ impl<R: Runtime> PartitionFiles<R> {
         }
     }
 
-    /// Returns the rewrite number of a directory, or 0 if it has none. A corrupt file counts as a number that nothing refers to.
+    /// Returns the rewrite number of a directory, or 0 if it has none.
     pub(crate) async fn rewrite_number(&self, dir: &PartitionPath, contents: &DirContents) -> Result<u64, StoreError> {
         if !contents.has(REWRITTEN_FILE) {
             return Ok(0);
         }
         let text =
             self.small_file(dir, REWRITTEN_FILE, contents).await.map_err(StoreError::io("read the rewrite number"))?;
-        Ok(u64::from_str_radix(String::from_utf8_lossy(&text).trim(), 16).unwrap_or(u64::MAX))
+        rewrite_number::decode(&text).ok_or_else(|| {
+            StoreError::Corrupt(format!(
+                "{} is corrupt, so lost segments could go unnoticed. To accept the segments as they are, stop the broker \
+                 and remove the file",
+                dir.join(REWRITTEN_FILE).display()
+            ))
+        })
     }
 
     /// Returns the recorded holes of a log; `None` if their file is missing or empty.

@@ -482,6 +482,7 @@ impl<R: Runtime> Loader<R> {
         let (mut log, synced, producers_to) = loaded;
         self.check_end(partition, log.end(), expected_end)?;
         self.check_holes(partition, &log, &contents, start.max(journaled_start)).await?;
+        self.protect_rewrite_number(partition, &contents).await;
         log.files.found(listing.directory(true));
         let settle = self.contents.is_unsettled(&partition.dir_name());
         Ok(OnDisk { log, start, settle, synced, contents, producers_to })

@@ -1,9 +1,11 @@
 //! Compares the segments that a load finds with the [list](crate::checkpoints::segment_lists) of the partition.
 
+use crate::file_names::REWRITTEN_FILE;
 use crate::partition::Partition;
 use crate::recovery::Loader;
 use crate::types::StoreError;
 use coreline_formats::log::partition_state::segment_list::Found;
+use coreline_formats::log::rewrite_number::UNCHECKED_LEN;
 use coreline_io::{DirContents, Runtime};
 
 impl<R: Runtime> Loader<R> {
@@ -45,6 +47,17 @@ impl<R: Runtime> Loader<R> {
             return Err(lost(format!("the segment that begins at offset {base} is missing")));
         }
         Ok(list.end_at_least(start, rewrite))
+    }
+
+    /// Adds the checksum to the rewrite number that [`Self::check_segments`] has read, if an earlier release wrote it.
+    pub(super) async fn protect_rewrite_number(&self, partition: &Partition, contents: &DirContents) {
+        let number = self.lists.rewrite_of(partition.id);
+        let is_unchecked =
+            contents.entries.iter().any(|file| file.len == UNCHECKED_LEN as u64 && file.name == REWRITTEN_FILE);
+        if is_unchecked && number != 0 && !partition.is_kept_aside() {
+            // On a full disk, the next load adds it.
+            drop(self.files.side_files(partition).write_rewrite_number(number).await);
+        }
     }
 
     /// Refuses a partition whose log ends before `expected`.

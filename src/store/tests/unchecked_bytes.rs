@@ -7,7 +7,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::batch::{self, BatchBuilder, Compression};
 use coreline_formats::log::known_gaps::GAPS_FILE;
-use coreline_formats::log::log_start;
+use coreline_formats::log::{log_start, rewrite_number};
 use coreline_io::Clock;
 use coreline_io::sim::{DiskOp, SimNode, SimWorld};
 use std::path::PathBuf;
@@ -268,6 +268,22 @@ fn a_log_start_of_an_earlier_release_loads_and_gets_a_checksum() {
     node.put_file(&file, b"0\n1\ntopic0 0 10\n");
     assert_eq!(consume(&world, &node, 10, 30_000).0, RECORDS - 10);
     assert_eq!(node.file_contents(&file), Some(log_start::encode("topic0", 0, 10).into_bytes()));
+}
+
+#[test]
+fn a_rewrite_number_of_an_earlier_release_gets_a_checksum_that_reveals_a_flipped_bit() {
+    let (world, node) = filled(0);
+    let file = path("segments-rewritten");
+    node.put_file(&file, b"0000000000000007\n");
+    assert_eq!(consume(&world, &node, 0, 30_000).0, RECORDS);
+    let mut bytes = node.file_contents(&file).expect("the number");
+    assert_eq!(bytes, rewrite_number::encode(7).into_bytes());
+    bytes[15] ^= 1;
+    node.put_file(&file, &bytes);
+    let message = consume(&world, &node, 0, 30_000).1.expect("it is refused").message;
+    assert!(message.contains("segments-rewritten is corrupt"), "{message}");
+    assert!(node.remove_path(&file));
+    assert_eq!(consume(&world, &node, 0, 30_000).0, RECORDS);
 }
 
 fn compressed(codec: Compression, records: usize) -> Vec<u8> {
