@@ -11,6 +11,7 @@ use coreline_formats::log::journal::Entry;
 use coreline_formats::log::log_start;
 use coreline_formats::log::partition_metadata;
 use coreline_formats::log::partition_state::segment_list::{Found, SegmentList, decode};
+use coreline_formats::log::rewrite_number;
 use coreline_formats::log::segment::FileKind;
 use std::collections::BTreeMap;
 use std::fs;
@@ -101,8 +102,8 @@ fn interpret(
     let start = small("log-start-offset-checkpoint");
     let start = start.and_then(|text| log_start::decode(&text)).unwrap_or(0);
     let start = journaled.max(start);
-    let rewrite =
-        small("segments-rewritten").map_or(0, |text| u64::from_str_radix(text.trim(), 16).unwrap_or(u64::MAX));
+    let rewrite = fs::read(partition.join("segments-rewritten")).map_or(Some(0), |file| rewrite_number::decode(&file));
+    let Some(rewrite) = rewrite else { return Some("segments-rewritten is corrupt".to_owned()) };
     if let Some(base) = list.missing(Found { start, rewrite, bases: &bases }) {
         return Some(format!("the segment that starts at offset {base} is missing"));
     }
