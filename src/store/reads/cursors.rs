@@ -22,6 +22,8 @@ pub(super) struct Boundary {
     /// An offset for which a read begins here.
     pub(super) offset: i64,
     pub(super) position: u64,
+    /// The lowest base offset that the batch there may have.
+    pub(super) expected: i64,
 }
 
 /// The last read of a reader.
@@ -66,8 +68,12 @@ impl Cursors {
 
     /// Returns where a read of `offset` begins in a segment, if that is known.
     pub(super) fn position(&self, generation: u64, segment: i64, offset: i64) -> Option<u64> {
+        self.boundary(generation, segment, offset).map(|boundary| boundary.position)
+    }
+
+    pub(super) fn boundary(&self, generation: u64, segment: i64, offset: i64) -> Option<Boundary> {
         let mut known = self.of(generation).filter(|c| c.segment == segment).flat_map(|c| [c.from, c.to]);
-        known.rfind(|boundary| boundary.offset == offset).map(|boundary| boundary.position)
+        known.rfind(|boundary| boundary.offset == offset)
     }
 
     /// Notes a read.

@@ -54,8 +54,8 @@ struct SegmentScan {
     after_hole: Option<(usize, i64)>,
     /// False until a batch was found at a position from the index.
     is_proven: bool,
-    /// Where the result begins in `rope`.
-    start: Option<usize>,
+    /// Where the result begins in `rope`, and `expected` there.
+    start: Option<(usize, i64)>,
     /// Where the next batch begins in `rope`: the end of the result.
     end: usize,
     next_offset: i64,
@@ -108,7 +108,7 @@ impl SegmentScan {
 
     /// Returns true if there is a batch for the result.
     fn has_batches(&self) -> bool {
-        self.start.is_some_and(|start| start < self.end)
+        self.start.is_some_and(|(start, _)| start < self.end)
     }
 
     /// Skips a batch between the index entry and the requested one, and frees its memory.
@@ -122,7 +122,7 @@ impl SegmentScan {
 
     /// Returns true if the next batch belongs to the result. Only the first one is worth another read.
     fn takes(&mut self, header: &RecordBatchHeader, request: &ReadRequest, limit: i64) -> bool {
-        let start = *self.start.get_or_insert(self.end);
+        let (start, _) = *self.start.get_or_insert((self.end, self.expected));
         if header.last_offset().0 >= limit {
             return false;
         }
@@ -340,17 +340,16 @@ impl<R: Runtime> Reader<R> {
         waits: &DiskWaits,
     ) -> Result<Option<(ReadResult, bool)>, ReadError> {
         let offset = request.offset.0;
-        let (position, is_known) = match self.known_position(&cold, offset) {
-            Some(position) => (position, true),
-            None => (self.lookup(partition, &cold, offset).await?, false),
+        let boundary = self.pieces.borrow().cursors.boundary(cold.generation, cold.segment, offset);
+        let (position, expected, is_known) = match boundary {
+            Some(known) => (known.position, known.expected, true),
+            None if offset <= cold.segment => (0, cold.segment, true),
+            None => (self.lookup(partition, &cold, offset).await?, cold.segment, false),
         };
         let path = self.files.segment_path(partition, cold.segment, FileKind::Log);
         let file = self.files.open(&path).await.map_err(read_failed)?;
         let pace = self.pace(&cold, request);
         let source = Source { cold: &cold, request, file, piece_bytes: pace.piece_bytes() };
-        // A reader that continues asks for the offset after a batch.
-        let continues = self.pieces.borrow().cursors.at(cold.generation, offset).is_some();
-        let expected = if continues && is_known { offset.max(cold.segment) } else { cold.segment };
         // Trust a position from the index only after a batch was found there.
         let is_proven = is_known || position == 0;
         let mut found = SegmentScan { is_proven, ..SegmentScan::at(position, offset, expected) };
@@ -360,7 +359,7 @@ impl<R: Runtime> Reader<R> {
         {
             return Err(error);
         }
-        let Some(start) = found.start else {
+        let Some((start, expected)) = found.start else {
             // In a box, because the futures of all reads would otherwise have space for it.
             let Some(lost) = Box::pin(lost_offsets(&self.files, partition, cold.segment)).await else {
                 return Ok(None);
@@ -376,8 +375,9 @@ impl<R: Runtime> Reader<R> {
         let bytes = found.position + start as u64..found.position + found.end as u64;
         let mut records = found.rope.slices(start, found.end);
         if !bytes.is_empty() {
-            let from = Boundary { offset, position: bytes.start };
-            self.note_served(&cold, from, Boundary { offset: found.next_offset, position: bytes.end });
+            let from = Boundary { offset, position: bytes.start, expected };
+            let to = Boundary { offset: found.next_offset, position: bytes.end, expected: found.next_offset };
+            self.note_served(&cold, from, to);
             self.read_ahead(partition, ReadRequest { offset: Offset(found.next_offset), ..*request }, pace);
         }
         if self.pieces.borrow().is_full() {

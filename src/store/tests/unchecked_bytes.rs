@@ -8,8 +8,8 @@ use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::batch::{self, BatchBuilder, Compression};
 use coreline_formats::log::known_gaps::GAPS_FILE;
 use coreline_formats::log::{log_start, rewrite_number};
-use coreline_io::Clock;
 use coreline_io::sim::{DiskOp, SimNode, SimWorld};
+use coreline_io::{BLOCK, Clock, Disk, File, OpenOptions};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -178,6 +178,28 @@ fn a_read_that_begins_at_a_batch_with_a_lowered_offset_skips_no_record() {
         let (count, error) = consume(&world, &node, header.base_offset.0, 30_000);
         assert_eq!((count, error.map(|error| error.code)), (0, Some(ErrorCode::KafkaStorageError)));
     }
+}
+
+/// The second read knows its position from the first one, and needs no index.
+#[test]
+fn a_read_that_is_repeated_notices_an_offset_that_was_lowered_meanwhile() {
+    let (world, node) = filled(0);
+    let file = segments(&node).remove(1);
+    let mut bytes = node.file_contents(&file).expect("a segment");
+    let odd = batch::batches(&bytes).map_while(Result::ok).skip(1).find(|(header, _)| header.base_offset.0 % 2 == 1);
+    let (header, range) = odd.expect("a batch");
+    bytes[range.start + 7] ^= 1;
+    bytes.truncate((range.start + 8).next_multiple_of(BLOCK));
+    with_store(&world, &node, async |store| {
+        let asked = || request(header.base_offset.0, 200_000);
+        store.log(id(0)).read_local(asked()).await.expect("readable");
+        // Its bytes leave the cache.
+        node.runtime().sleep(Duration::from_secs(20)).await;
+        let segment = node.runtime().open(&file, OpenOptions::default()).await.expect("a segment");
+        segment.write_at(0, &[bytes.into()]).await.expect("written");
+        let error = store.log(id(0)).read_local(asked()).await.expect_err("a record would be skipped");
+        assert_eq!(error.code, ErrorCode::KafkaStorageError);
+    });
 }
 
 #[test]
