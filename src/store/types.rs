@@ -487,6 +487,8 @@ pub struct ReadResult {
     pub high_watermark: Offset,
     /// The last stable offset: no record below it belongs to an open transaction.
     pub last_stable_offset: Offset,
+    /// Set while a new leader does not know how far its predecessor was. The two offsets above may then be too low.
+    pub end_bounds: Option<EndBounds>,
     /// The log start offset.
     pub log_start_offset: Offset,
     /// If the log leads: from this offset on, all in-sync followers have the records, too.
@@ -504,6 +506,15 @@ pub struct ReadResult {
     /// More readable records follow in a later segment, or there was no space for any. The reader is behind, so the
     /// response must not wait for new records.
     pub behind: bool,
+}
+
+/// The highest ends that an earlier leader can have shown to consumers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EndBounds {
+    /// The start of the leader epoch.
+    pub high_watermark: Offset,
+    /// The same, or the start of an earlier transaction that has no marker in the log.
+    pub last_stable: Offset,
 }
 
 /// A failed read or query.

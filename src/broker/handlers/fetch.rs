@@ -1,5 +1,15 @@
 //! Fetch: reads partitions on all shards, waits for more records if there are too few, and responds with what is new. A
 //! client that has used up its quota gets an empty response, and reads the same records later.
+//!
+//! The high watermark of a new leader may be below its predecessor's until the followers have fetched. A consumer that gets that
+//! far would take it for the end of the partition. So the leader serves the records that it can, and reports the start of its
+//! epoch, which no predecessor has passed. With a high watermark of 5, and an epoch that starts at 8:
+//!
+//! | fetch offset | records | reported high watermark |
+//! | --- | --- | --- |
+//! | 0 | 0 to 4, at once | 8 |
+//! | 5 | the next ones, as soon as the followers have fetched | 8; a retriable error if the whole response has no records |
+//! | 8 | none | 8 |
 
 use super::support::current_leaders::tell_consumer;
 use super::support::fetch_wakeup::{Seen, Watches};
@@ -60,7 +70,7 @@ const _: () = assert!(REMOTE_READS_MAX + LONG_CALLS_MAX < CALL_CREDITS);
 /// leader, and try again.
 const STORAGE_ERROR_UNKNOWN: i16 = 5;
 
-/// The first version whose clients may read from followers (KIP-392).
+/// The first version whose clients may read from followers, and know `OFFSET_NOT_AVAILABLE` (KIP-392).
 const FROM_FOLLOWERS: i16 = 11;
 
 /// The limits of one request.
@@ -125,6 +135,12 @@ impl Item {
         self.log_error || self.result.as_ref().is_ok_and(|result| result.behind || self.preferred.is_some())
     }
 
+    /// Returns true if an earlier leader may have served records from the requested offset on.
+    fn is_before_unknown_end(&self) -> bool {
+        let (Ok(result), Some((_, read))) = (&self.result, &self.target) else { return false };
+        result.end_bounds.is_some_and(|bounds| read.request.offset < bounds.high_watermark)
+    }
+
     fn set(&mut self, result: Result<ReadResult, ReadError>) {
         let before = self.more_from.and(self.result.as_ref().ok()).map_or(0, |result| result.available);
         self.log_error = result.is_err();
@@ -134,8 +150,9 @@ impl Item {
         });
         let (Some((_, read)), Ok(result)) = (&self.target, &mut self.result) else { return };
         result.available += before;
-        if read.request.offset < result.followers_begin {
-            // The follower may have deleted the record, and would send the client back, again and again.
+        if read.request.offset < result.followers_begin || result.end_bounds.is_some() {
+            // The follower may have deleted the record, and would send the client back, again and again. Nor does it know the end
+            // before its leader.
             self.preferred = None;
         }
         if self.preferred.is_some() {
@@ -297,7 +314,15 @@ impl<R: Runtime> FetchHandler<R> {
             let unknown = items.iter_mut().filter(|item| matches!(item.result, Err(ErrorCode::KafkaStorageError)));
             unknown.for_each(|item| item.result = Err(ErrorCode::NotLeaderOrFollower));
         }
-        if context.usage.holds_back(items.iter().map(Item::len).sum(), self.shard.runtime.now()) {
+        let bytes: usize = items.iter().map(Item::len).sum();
+        if bytes == 0 {
+            // Some readers take an empty response below the high watermark for a gap, and skip it. Beside the records of other
+            // partitions, size limits cause the same, and an error would make the client back off.
+            let code =
+                if limits.from_followers { ErrorCode::OffsetNotAvailable } else { ErrorCode::NotLeaderOrFollower };
+            items.iter_mut().filter(|item| item.is_before_unknown_end()).for_each(|item| item.result = Err(code));
+        }
+        if context.usage.holds_back(bytes, self.shard.runtime.now()) {
             let postponed = self.sessions.borrow_mut().postpone(&plan);
             let (error, session) = postponed.map_or_else(|error| (error, 0), |session| (ErrorCode::None, session));
             return Ok(fetch::encode(request, error, session, Vec::new(), &[]));
@@ -785,8 +810,8 @@ fn fetched(index: i32, item: Item, isolation: Isolation) -> FetchedPartition {
         Ok(result) => FetchedPartition {
             index,
             error: ErrorCode::None,
-            high_watermark: result.high_watermark.0,
-            last_stable_offset: result.last_stable_offset.0,
+            high_watermark: result.end_bounds.map_or(result.high_watermark, |bounds| bounds.high_watermark).0,
+            last_stable_offset: result.end_bounds.map_or(result.last_stable_offset, |bounds| bounds.last_stable).0,
             log_start_offset: result.log_start_offset.0,
             aborted: (isolation == Isolation::ReadCommitted)
                 .then(|| result.aborted.iter().map(|a| (a.producer_id.0, a.first_offset.0)).collect()),

@@ -3,7 +3,9 @@
 use super::disk_failure_alarm::Patience;
 use super::log::PartitionLog;
 use crate::DiskWaits;
-use crate::types::{EndOffsets, EpochEnd, OffsetFound, OffsetQuery, ProducerInfo, ReadError, ReadRequest, ReadResult};
+use crate::types::{
+    EndBounds, EndOffsets, EpochEnd, OffsetFound, OffsetQuery, ProducerInfo, ReadError, ReadRequest, ReadResult,
+};
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_io::Runtime;
 
@@ -54,6 +56,11 @@ impl<R: Runtime> PartitionLog<'_, R> {
     #[inline]
     pub fn local_end_offsets(self) -> Option<EndOffsets> {
         self.with(|store, id| store.partitions.get_active(id)?.with(|log| log.ends()))
+    }
+
+    /// Returns [`ReadResult::end_bounds`] without a read; `None` also if the partition is not loaded.
+    pub fn end_bounds(self) -> Option<EndBounds> {
+        self.with(|store, id| store.partitions.get_active(id)?.with(|log| log.end_bounds()).flatten())
     }
 
     /// Returns an offset above all records that are acknowledged, or will be without the followers; `None` if the partition is not

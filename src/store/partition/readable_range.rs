@@ -3,7 +3,7 @@
 
 use super::Log;
 use super::replica::Replica;
-use crate::types::{AppendError, CommitTimes, EndOffsets, Isolation, ReadError, Role, TxnMarker};
+use crate::types::{AppendError, CommitTimes, EndBounds, EndOffsets, Isolation, ReadError, Role, TxnMarker};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::Offset;
 use coreline_io::Monotonic;
@@ -181,6 +181,13 @@ impl Log {
     /// True if the log leads, and its high watermark has not reached the start of the leader epoch yet.
     pub(crate) fn is_behind_its_epoch(&self) -> bool {
         self.replica.as_ref().is_some_and(|replica| replica.is_leader && self.high_watermark < replica.epoch_start)
+    }
+
+    /// Returns how far consumers can have read at an earlier leader, while the log is [behind its epoch](Self::is_behind_its_epoch).
+    pub(crate) fn end_bounds(&self) -> Option<EndBounds> {
+        let end = self.replica.as_ref().filter(|_| self.is_behind_its_epoch())?.epoch_start;
+        let open = self.producers.states().open_transactions().next().map_or(end, |(first, _)| first.0);
+        Some(EndBounds { high_watermark: Offset(end), last_stable: Offset(open.min(end).max(self.log_start)) })
     }
 
     /// Returns the offset from which on all in-sync followers have the records, as far as that is known.

@@ -48,6 +48,7 @@ impl Log {
         let result = ReadResult {
             high_watermark: ends.high_watermark,
             last_stable_offset: ends.last_stable,
+            end_bounds: self.end_bounds(),
             log_start_offset: ends.log_start,
             followers_begin: Offset(self.followers_begin()),
             ..ReadResult::default()

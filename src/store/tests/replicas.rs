@@ -255,7 +255,11 @@ fn consumers_see_what_all_replicas_have() {
                 assert_eq!(deleted.map_err(|error| error.code), Err(ErrorCode::OffsetNotAvailable));
             }
             assert_eq!(find(OffsetQuery::Earliest).await, Ok(Some(0)));
+            let read = store.log(id(0)).read_local(request(0, 10_000)).await.expect("a read");
+            assert_eq!(decode(&read), [(0, 0), (1, 1)]);
+            assert_eq!(read.end_bounds.map(|bounds| (bounds.high_watermark.0, bounds.last_stable.0)), Some((4, 4)));
             store.log(id(0)).set_high_watermark(LeaderEpoch(2), Offset(4));
+            assert_eq!(store.log(id(0)).end_bounds(), None);
             assert_eq!(find(latest).await, Ok(Some(4)));
         });
     }

@@ -289,6 +289,7 @@ impl<R: Runtime> WholeLog<'_, R> {
         let empty = ReadResult {
             high_watermark: ends.high_watermark,
             last_stable_offset: ends.last_stable,
+            end_bounds: self.local.end_bounds(),
             log_start_offset: self.tiering.start(&spec, ends.log_start).unwrap_or(Offset(-1)),
             // No follower has these records.
             followers_begin: Offset(i64::MAX),
