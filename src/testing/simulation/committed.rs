@@ -8,6 +8,7 @@ use crate::groups::text;
 use crate::links::Links;
 use crate::producer::REQUEST_TIMEOUT;
 use crate::records::{self, RecordId};
+use crate::replicas::has_exact_ends;
 use crate::topics::ServerNumber;
 use crate::transaction_oracle::{RECORDS_MAX, TransactionOracle};
 use crate::transactions::{self, LOGS, TOPIC};
@@ -171,9 +172,10 @@ pub(crate) async fn read_on(
             .with_isolation_level(1)
             .with_topics(vec![topic]);
         let answer = links.to(server).await?.call(12, &request, REQUEST_TIMEOUT).await?;
+        let is_exact = has_exact_ends(world, &answer);
         for found in answer.responses.iter().flat_map(|t| &t.partitions) {
             links.heed(found.error_code);
-            at_end &= one_log(world, oracle, by, positions, found, seen)?;
+            at_end &= one_log(world, oracle, by, positions, found, is_exact, seen)?;
         }
     }
     Ok(at_end)
@@ -185,6 +187,7 @@ fn one_log(
     by: Option<Name>,
     positions: &mut Positions,
     found: &PartitionData,
+    is_exact: bool,
     seen: &mut impl FnMut(i32, i64, RecordId),
 ) -> Result<bool, Lost> {
     let (log, stable, high_watermark) = (found.partition_index, found.last_stable_offset, found.high_watermark);
@@ -212,7 +215,7 @@ fn one_log(
         format!("{who}: log {log}: {position}..{next} of {stable} and {high_watermark}: {records:?}")
     });
     let mut oracle = oracle.borrow_mut();
-    world.check(oracle.stable(log, stable, high_watermark));
+    world.check(oracle.stable(log, if is_exact { stable } else { stable.min(next) }, high_watermark));
     world.check(oracle.read(by, log, (*position, next, stable), &records));
     records.iter().for_each(|(offset, id)| seen(log, *offset, *id));
     *position = next;

@@ -7,11 +7,12 @@ use crate::cluster::node_id;
 use crate::links::Links;
 use crate::oracle::PartitionNumber;
 use crate::producer::REQUEST_TIMEOUT;
-use crate::records;
-use crate::replicas::{CONSUMER, TOOL, list_offset};
+use crate::records::{self, ReadBatch};
+use crate::replicas::{CONSUMER, TOOL, has_exact_ends, list_offset};
 use crate::topics::ServerNumber;
 use crate::world::{Teller, World, fail, server_name};
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::TopicId;
 use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
@@ -46,6 +47,8 @@ struct Position {
     end: Option<i64>,
     /// When the current request was sent: the least high watermark and log start offset of its answer.
     floor: (i64, i64),
+    /// When the current request was sent: the end of the committed records if the server was the leader, or else 0.
+    leader_floor: i64,
     /// When the current request was sent: the number of checks of the oracle.
     asked_at: u64,
     /// When the current request was sent: the partition epoch, if the server was in the ISR.
@@ -131,6 +134,7 @@ impl Consumer {
                 told: None,
                 end: None,
                 floor: (0, 0),
+                leader_floor: 0,
                 asked_at: 0,
                 in_sync_at: None,
                 lost: false,
@@ -346,6 +350,8 @@ impl Consumer {
             position.asked_at = oracle.checks();
             position.in_sync_at = in_sync_at(&self.world, self.server, position);
             position.floor = oracle.floor(position.partition, self.teller);
+            let leads = leads_in_known_epoch(&self.world, self.server, position);
+            position.leader_floor = if leads { oracle.committed_end(position.partition) } else { 0 };
             if incremental && position.told == Some(position.next) {
                 continue;
             }
@@ -395,9 +401,10 @@ impl Consumer {
             self.positions.iter_mut().for_each(|p| p.told = None);
         }
         let incremental = self.session.1 > 1;
+        let is_exact = has_exact_ends(&self.world, answer);
         for topic in &answer.responses {
             for found in &topic.partitions {
-                self.partition_answered(topic, found)?;
+                self.partition_answered(topic, found, is_exact)?;
             }
         }
         match self.positions.iter().find(|p| p.asked && !incremental) {
@@ -406,7 +413,12 @@ impl Consumer {
         }
     }
 
-    fn partition_answered(&mut self, topic: &FetchableTopicResponse, found: &PartitionData) -> Result<(), Lost> {
+    fn partition_answered(
+        &mut self,
+        topic: &FetchableTopicResponse,
+        found: &PartitionData,
+        is_exact: bool,
+    ) -> Result<(), Lost> {
         let place = self.positions.iter_mut().find(|p| {
             let same = p.id == topic.topic_id || (topic.topic_id.is_nil() && p.topic == topic.topic.0.as_str());
             p.asked && same && p.index == found.partition_index
@@ -469,7 +481,12 @@ impl Consumer {
         // The server may have got another replica since the request was sent.
         let now = oracle.floor(partition, self.teller);
         let (committed, start) = (position.floor.0.min(now.0), position.floor.1.min(now.1));
-        let ends = oracle.end_seen(partition, committed, end, "the high watermark");
+        let (committed, what) = (committed.max(position.leader_floor), "the high watermark");
+        let (ends, proven_end) = if is_exact {
+            (oracle.end_seen(partition, committed, end, what), end)
+        } else {
+            (oracle.end_bound_seen(partition, committed, end, what), batches.last().map_or(0, ReadBatch::end))
+        };
         // Only a leader that has read the manifest knows where a tiered log begins.
         let is_unknown = found.log_start_offset == -1 && oracle.life_of(partition).cleanup.tiered;
         let begins = ends.and_then(|()| match is_unknown {
@@ -477,7 +494,7 @@ impl Consumer {
             false => oracle.start_seen(partition, start, found.log_start_offset, self.world.broker_ms_max()),
         });
         let read = begins.and_then(|()| oracle.read(partition, asked, position.asked_at, end, &batches));
-        oracle.told(partition, self.teller, (end, found.log_start_offset));
+        oracle.told(partition, self.teller, (proven_end, found.log_start_offset));
         drop(oracle);
         match read {
             Ok(next) => (position.next, position.end) = (next, Some(end)),
@@ -505,6 +522,13 @@ fn may_be_before_start(world: &World, position: &Position) -> bool {
     let oracle = world.oracle.borrow();
     let moves = oracle.life_of(position.partition).cleanup.moves_start();
     moves || position.next < oracle.start(position.partition).1
+}
+
+/// Returns true if the server leads, and in the epoch of the consumer's requests. With that one it cannot respond as a follower.
+fn leads_in_known_epoch(world: &World, server: ServerNumber, position: &Position) -> bool {
+    let image = world.metadata.image();
+    let now = image.topic_by_id(TopicId(position.id)).and_then(|topic| topic.partition(position.index));
+    now.is_some_and(|now| (now.leader.0, now.leader_epoch.0) == (node_id(server), position.leader_epoch))
 }
 
 fn in_sync_at(world: &World, server: ServerNumber, position: &Position) -> Option<i32> {

@@ -8,15 +8,21 @@ mod removed_tombstones;
 mod replaced_leader;
 mod stuck_replicas;
 
+use crate::client::Connection;
 use crate::cluster::ClusterPlan;
+use crate::groups::text;
 use crate::nemesis::ms;
+use crate::producer::REQUEST_TIMEOUT;
 use crate::records::{self, Codec, RecordId, Sequence};
 use crate::scenario::Scenario;
-use crate::small_cluster::{ALL, Cluster, produce, scenario, with_cluster_of};
+use crate::small_cluster::{ALL, Cluster, TOPIC, produce, scenario, with_cluster_of};
 use crate::topics::ServerNumber;
 use coreline_formats::error_code::ErrorCode;
 use coreline_io::Clock;
 use coreline_io::sim::SimRng;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::{FetchRequest, TopicName};
 
 /// The server that is the controller, and no broker.
 const CONTROLLER: ServerNumber = 3;
@@ -70,6 +76,17 @@ async fn come_back(cluster: &mut Cluster, broker: ServerNumber, other: ServerNum
     cluster.knows(other, broker).await;
 }
 
+/// Sends a Fetch request that does not wait.
+async fn fetch(cluster: &Cluster, server: ServerNumber, version: i16, offset: i64) -> PartitionData {
+    let wanted = FetchPartition::default().with_fetch_offset(offset).with_partition_max_bytes(1 << 20);
+    let wanted = wanted.with_current_leader_epoch(-1);
+    let topic = FetchTopic::default().with_topic(TopicName(text(TOPIC))).with_partitions(vec![wanted]);
+    let request = FetchRequest::default().with_max_bytes(1 << 20).with_session_epoch(-1).with_topics(vec![topic]);
+    let connection = Connection::open_to(&cluster.world, "consumer", server).await.expect("it runs");
+    let response = connection.call(version, &request, REQUEST_TIMEOUT).await.expect("it responds");
+    response.responses[0].partitions[0].clone()
+}
+
 #[test]
 fn a_replica_that_is_not_in_sync_is_the_only_one_left() {
     loses_nothing(async |cluster, [leader, next, last]| {
@@ -93,7 +110,7 @@ fn the_last_replica_in_sync_loses_its_disk() {
     });
 }
 
-/// KIP-207: a consumer that is told less would read records again.
+/// KIP-207: a consumer that is told less would read records again, or stop before the end.
 #[test]
 fn a_new_leader_does_not_know_the_high_watermark() {
     loses_nothing(async |cluster, [leader, next, last]| {
@@ -107,6 +124,19 @@ fn a_new_leader_does_not_know_the_high_watermark() {
             "the end is {}",
             cluster.end()
         );
+        let end = cluster.end();
+        // The version, the fetch offset, and the response: its error, its high watermark, and whether it has records.
+        for (version, offset, expected) in [
+            (12, 0, (ErrorCode::None, end, true)),
+            (12, end - 1, (ErrorCode::OffsetNotAvailable, -1, false)),
+            (10, end - 1, (ErrorCode::NotLeaderOrFollower, -1, false)),
+            (12, end, (ErrorCode::None, end, false)),
+        ] {
+            let found = fetch(cluster, next, version, offset).await;
+            let has_records = found.records.is_some_and(|records| !records.is_empty());
+            assert_eq!((ErrorCode::from(found.error_code), found.high_watermark, has_records), expected, "at {offset}");
+            assert_eq!(found.last_stable_offset, found.high_watermark);
+        }
     });
 }
 

@@ -10,7 +10,8 @@
 //! | records of an idempotent producer are in the log once, in order, without gaps | `read`, `finish` |
 //! | records of other producers are in the log at most as many times as they were sent | `finish` |
 //! | the high watermark covers everything that was acknowledged or readable before the request | [`Oracle::end_seen`] |
-//! | with replicas, no process goes back behind what it has told: others may lag, and a new replica | [`Oracle::floor`] |
+//! | so does the upper bound that a new leader reports in its place | [`Oracle::end_bound_seen`] |
+//! | a follower or a replaced leader may lag, but does not go back behind what its process and replica have told | [`Oracle::floor`] |
 //! | only DeleteRecords and retention move the log start offset, and not too far | [`Oracle::start_seen`] |
 //! | records that a client has deleted do not come back with another leader | [`Oracle::deleted_to`] |
 //! | retention deletes only records that are old enough or exceed the size | `start_seen`, `finish` |
@@ -277,12 +278,21 @@ impl Oracle {
 
     /// Checks a high watermark, `end`. When the request was sent, `committed_end` was `floor`.
     pub(crate) fn end_seen(&mut self, partition: PartitionNumber, floor: i64, end: i64, what: &str) -> Verdict {
-        self.checks += 1;
+        self.end_bound_seen(partition, floor, end, what)?;
         let log = &mut self.logs[partition as usize];
-        if end < floor {
-            return Err(format!("{}: {what} is {end}, but {floor} was committed before the request", log.name));
-        }
         log.committed_end = log.committed_end.max(end);
+        Ok(())
+    }
+
+    /// As [`Self::end_seen`], but `end` may be above the committed records.
+    pub(crate) fn end_bound_seen(&mut self, partition: PartitionNumber, floor: i64, end: i64, what: &str) -> Verdict {
+        self.checks += 1;
+        if end < floor {
+            return Err(format!(
+                "{}: {what} is {end}, but {floor} was committed before the request",
+                self.name(partition)
+            ));
+        }
         Ok(())
     }
 

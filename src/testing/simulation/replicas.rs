@@ -24,7 +24,7 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
-use kafka_protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest, MetadataRequest, TopicName};
+use kafka_protocol::messages::{BrokerId, FetchRequest, FetchResponse, ListOffsetsRequest, MetadataRequest, TopicName};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -110,6 +110,12 @@ async fn others_tell(world: &World, server: ServerNumber, holds: impl Fn(&Partit
     false
 }
 
+/// Returns false if a response may have the upper bounds of a new leader in place of high watermarks and last stable offsets.
+pub(crate) fn has_exact_ends(world: &World, response: &FetchResponse) -> bool {
+    let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+    !world.is_replicated() || partitions.all(|found| found.records.as_ref().is_none_or(Bytes::is_empty))
+}
+
 /// The batches of a log, by their first offsets.
 pub(crate) type Batches = BTreeMap<i64, Bytes>;
 
@@ -142,7 +148,7 @@ pub(crate) async fn read(
         let (name, code) = (partition.name(), ErrorCode::from_code(found.error_code));
         let at = format!("{name} on {} at {next} of {to}: {code:?}", server_name(connection.server));
         world.doing(WHO, at);
-        if code != Some(ErrorCode::None) {
+        if !matches!(code, Some(ErrorCode::None | ErrorCode::OffsetNotAvailable)) {
             return Err(Lost);
         }
         let found = split(found.records.clone().unwrap_or_default());

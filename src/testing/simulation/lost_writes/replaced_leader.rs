@@ -1,7 +1,7 @@
 //! A leader loses contact with the controller. It must refuse writes and delete nothing, because it
 //! can be replaced.
 
-use super::{CONTROLLER, Order, leave};
+use super::{CONTROLLER, Order, fetch, leave};
 use crate::client::Connection;
 use crate::cluster::ClusterPlan;
 use crate::nemesis::ms;
@@ -12,21 +12,15 @@ use crate::topics::ServerNumber;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_io::sim::SimRng;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::messages::{FetchRequest, IncrementalAlterConfigsRequest, TopicName};
 
 /// The resource type of a topic's settings.
 const OF_TOPIC: i8 = 2;
 
 /// A consumer may have got that far at another leader.
 async fn fetch_beyond_the_end(cluster: &Cluster, server: ServerNumber) -> ErrorCode {
-    let wanted = FetchPartition::default().with_fetch_offset(100).with_current_leader_epoch(-1);
-    let topic = FetchTopic::default().with_topic(TopicName(text(TOPIC))).with_partitions(vec![wanted]);
-    let request = FetchRequest::default().with_session_epoch(-1).with_topics(vec![topic]);
-    let connection = Connection::open_to(&cluster.world, "consumer", server).await.expect("it runs");
-    let answer = connection.call(12, &request, REQUEST_TIMEOUT).await.expect("it responds");
-    answer.responses[0].partitions[0].error_code.into()
+    fetch(cluster, server, 12, 100).await.error_code.into()
 }
 
 /// The leader is alone in sync. Returns whether it has been replaced, and whether it still acknowledges a write with `acks=1`.
