@@ -2,7 +2,7 @@
 
 pub(crate) use coreline_formats::log::salvage_command::salvage_command;
 use coreline_shards::standard_error;
-use coreline_store::FatalReason;
+use coreline_store::{FatalReason, StoreError};
 
 /// Why the process ended, by its exit code. 0 is a clean stop; a panic aborts (SIGABRT).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -10,7 +10,7 @@ use coreline_store::FatalReason;
 pub enum ExitReason {
     /// A setting or a command-line option is wrong or unknown.
     Configuration = 2,
-    /// The data directory is missing, not writable, or belongs to another node or program.
+    /// The data directory is missing, full, not writable, or belongs to another node or program.
     DataDirectory = 10,
     /// Another process uses the data directory.
     Locked = 11,
@@ -38,6 +38,11 @@ impl ExitReason {
     /// Returns the process's exit code.
     pub const fn code(self) -> u8 {
         self as u8
+    }
+
+    /// Returns the reason for a full disk if that has caused `error`: it is neither corrupt nor failing.
+    pub(crate) fn unless_full(self, error: &StoreError) -> Self {
+        if error.is_full() { Self::DataDirectory } else { self }
     }
 
     /// Returns the section of the manual that says what to do.

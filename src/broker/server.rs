@@ -63,7 +63,7 @@ use coreline_config::{BrokerConfig, Endpoint, Listener, ListenerId};
 use coreline_io::sync::{OneshotReceiver, OneshotSender, oneshot};
 use coreline_io::{Runtime, TaskGroup};
 use coreline_shards::{ShardContext, ShardId};
-use error::{controller_error, data_dir_error, store_error};
+use error::{command_error, controller_error, data_dir_error, store_error};
 use futures_util::future::LocalBoxFuture;
 use mesh_router::{MeshRouter, Start, apply};
 use open_shard::open;
@@ -523,7 +523,7 @@ async fn register<R: Runtime>(
     };
     let listeners = config.listeners.iter().enumerate().map(named).collect();
     let registered = controller.broker().register(advertised(config.registered_listener.0), listeners).await;
-    registered.map_err(|e| ServerError::new(ExitReason::Damaged, format!("registering this node: {e}")))
+    registered.map_err(|e| command_error("registering this node", &e))
 }
 
 /// Returns name and address of each listener of the configuration.

@@ -141,9 +141,14 @@ impl<R: Runtime> Lifecycle<R> {
         notify(&self.on_stop);
     }
 
+    /// Records that a write found no disk space, for [`Self::disk_was_full_recently`] only.
+    pub(crate) fn note_lack_of_space(&self) {
+        self.disk_was_full.set(Some(self.rt.now()));
+    }
+
     /// Records that a write found no disk space. Appends are refused until a write succeeds again.
     pub(crate) fn space_ran_out(&self, what: &str, error: &IoError) {
-        self.disk_was_full.set(Some(self.rt.now()));
+        self.note_lack_of_space();
         if !self.disk_is_full.replace(true) {
             tracing::warn!(shard = self.options.shard, %error, "no disk space for the {what}: rejecting appends; reads continue");
         }

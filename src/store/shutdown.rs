@@ -136,6 +136,7 @@ impl<R: Runtime> Shutdown<R> {
             );
         }
         if full > 0 {
+            self.lifecycle.note_lack_of_space();
             tracing::warn!(
                 partitions = full,
                 "failed to flush partitions because the disk is full; their records remain in the journal"

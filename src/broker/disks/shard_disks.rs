@@ -148,8 +148,8 @@ impl<R: Runtime> ShardDisks<R> {
             let opened = disks.unless_offline(rt, *disk, this.open_store(*disk, used.len())).await;
             if let Some(Err(error)) = opened {
                 // Its journal may have records that other stores of the disk must not contradict.
-                disks.fail(rt, *disk, ExitReason::Damaged, &format!("its journal cannot be opened: {error}"));
-                this.follow_trouble(*disk);
+                let reason = ExitReason::Damaged.unless_full(&error);
+                this.fail_for(*disk, reason, &format!("its journal cannot be opened: {error}"));
             }
         });
         futures_util::future::join_all(opening).await;
@@ -219,7 +219,12 @@ impl<R: Runtime> ShardDisks<R> {
 
     /// Takes a disk offline for the whole node.
     pub(super) fn fail(&self, disk: u16, why: &str) {
-        self.disks.fail(&self.rt, disk, ExitReason::DirectoryFailed, why);
+        self.fail_for(disk, ExitReason::DirectoryFailed, why);
+    }
+
+    /// As [`Self::fail`], with the exit code for the case that the node cannot go on without the disk.
+    pub(super) fn fail_for(&self, disk: u16, reason: ExitReason, why: &str) {
+        self.disks.fail(&self.rt, disk, reason, why);
         self.follow_trouble(disk);
     }
 

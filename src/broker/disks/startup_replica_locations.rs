@@ -143,7 +143,10 @@ impl<R: Runtime> Locator<'_, R> {
     async fn drain_if(&self, disk: u16, wanted: impl Fn(PartitionId) -> bool) {
         let options = self.disks.store_options(self.rt, disk, self.options, || ());
         let spec_of = |id: PartitionId| Some(id).filter(|id| wanted(*id)).and_then(self.spec_of);
-        self.on_disk(disk, LogStore::drain_journals(self.rt, &options, &spec_of)).await;
+        let draining = LogStore::drain_journals(self.rt, &options, &spec_of);
+        if let Some(Err(error)) = self.disks.unless_offline(self.rt, disk, draining).await {
+            self.disks.fail(self.rt, disk, ExitReason::Damaged.unless_full(&error), &error.to_string());
+        }
     }
 
     /// Returns the directories on disks that return whose partitions are not recorded there.

@@ -4,6 +4,7 @@ use crate::controller::ControllerError;
 use crate::fatal::ExitReason;
 use crate::open_listeners::Refused;
 use coreline_config::BrokerConfig;
+use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_io::{IoError, IoErrorKind};
 use coreline_store::StoreError;
 
@@ -39,6 +40,12 @@ pub(super) fn controller_error(config: &BrokerConfig, error: &ControllerError) -
         ControllerError::Io(error) => data_dir_error(config, error),
         ControllerError::Damaged(_) => ServerError::new(ExitReason::Damaged, error.to_string()),
     }
+}
+
+/// The controller has refused `what` a startup needs. It returns a storage error only for a full disk.
+pub(super) fn command_error(what: &str, error: &CommandError) -> ServerError {
+    let is_full = error.code == ErrorCode::KafkaStorageError;
+    ServerError::new(if is_full { ExitReason::DataDirectory } else { ExitReason::Damaged }, format!("{what}: {error}"))
 }
 
 pub(super) fn store_error(error: &StoreError) -> ServerError {

@@ -1,6 +1,6 @@
 //! Places the partitions of a node on its shards again if their number has changed.
 
-use super::error::{ServerError, store_error};
+use super::error::{ServerError, command_error, store_error};
 use super::node::Node;
 use super::open_shard::store_options;
 use super::unless_stopped;
@@ -68,9 +68,7 @@ pub(super) async fn apply_shard_count<R: Runtime>(
                 );
                 ctx.runtime.sleep(PLACE_AGAIN).await;
             }
-            Err(error) => {
-                return Err(ServerError::new(ExitReason::Damaged, format!("placing partitions: {error}")));
-            }
+            Err(error) => return Err(command_error("placing partitions", &error)),
         }
     }
     Ok(false)

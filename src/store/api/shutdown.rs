@@ -86,7 +86,7 @@ impl<R: Runtime> LogStore<R> {
             store.assignments_complete();
             store.shutdown().await?;
             if store.journal.all_live().next().is_some() {
-                if store.lifecycle.disk_is_full() {
+                if store.lifecycle.disk_was_full_recently() {
                     let cause = std::io::Error::from(std::io::ErrorKind::StorageFull);
                     let error = IoError::new("move the journal to segments", cause).on(store.journal.dir());
                     return Err(StoreError::io("change the number of cores")(error));

@@ -1,6 +1,7 @@
 //! Which partitions a shard has: assignment, settings, deletion, and moves between cores.
 
 use super::{Layout, Stores};
+use crate::fatal::ExitReason;
 use coreline_config::{BrokerConfig, DynamicValues};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};
@@ -146,7 +147,7 @@ impl<R: Runtime> Stores<R> {
             let disowning = store.disown(others.into_iter().filter(&is_here));
             if let Some(Err(error)) = patiently(Some(&shard.slot(disk).alarm), Patience::UntilOffline, disowning).await
             {
-                shard.fail(disk, &error.to_string());
+                shard.fail_for(disk, ExitReason::DirectoryFailed.unless_full(&error), &error.to_string());
             }
         }
         shard.place().await;
