@@ -2,6 +2,7 @@
 
 use crate::bucket;
 use crate::cluster::{Beginning, later_directory};
+use crate::excuses::may_lack_space;
 use crate::features::Omissions;
 use crate::scenario::{NUM_PARTITIONS_MAX, Scenario};
 use crate::topics::ServerNumber;
@@ -44,6 +45,16 @@ const NEVER: Monotonic = Monotonic { nanos: u64::MAX };
 
 type Ended = Rc<RefCell<Option<Result<(), SimShardError<ServerError>>>>>;
 
+/// What a startup must not find changed, or it needs disk space.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Setup {
+    shards: usize,
+    is_alone: bool,
+    has_other_disks: bool,
+    /// How many times files of any server were taken away.
+    removals: usize,
+}
+
 /// A process of the broker.
 struct Process {
     config: Arc<BrokerConfig>,
@@ -65,6 +76,12 @@ pub(crate) struct Host {
     pub(crate) may_exit_with: Vec<ExitReason>,
     /// Further reasons for which they may end a process that is still starting.
     pub(crate) may_not_start: Vec<ExitReason>,
+    /// Another program fills the disks, and takes the space that the server frees.
+    pub(crate) is_being_filled: bool,
+    /// The setup of the last process, and whether that has come to serve.
+    last_start: Option<(Setup, Arc<AtomicBool>)>,
+    /// The last process has 1 disk, and the setup of its predecessor, which has served.
+    is_plain_restart: bool,
     pub(crate) shards: usize,
     pub(crate) log_dirs: Vec<&'static str>,
     /// A process with an offline disk goes on. Otherwise it is restarted, as an operator would do after a repair.
@@ -139,6 +156,9 @@ impl Host {
             process,
             may_exit_with,
             may_not_start,
+            is_being_filled: false,
+            last_start: None,
+            is_plain_restart: false,
             shards,
             log_dirs,
             keeps_offline_disks,
@@ -170,6 +190,11 @@ impl Host {
         self.world.trace(|| format!("{} starts with {} shards", self.name(), self.shards));
         self.world.trace(|| format!("files of {}: {:?}", self.name(), self.node().files()));
         let ready = Arc::new(AtomicBool::new(false));
+        let removals = self.world.files_removed.borrow().len();
+        let setup = Setup { shards: self.shards, is_alone: self.is_alone, has_other_disks, removals };
+        let before = self.last_start.replace((setup, ready.clone()));
+        self.is_plain_restart = !has_other_disks
+            && before.is_some_and(|(was, has_served)| was == setup && has_served.load(Ordering::Relaxed));
         let is_ready = ready.clone();
         let (journal, flush_bytes) = (scenario.journal_file_bytes as usize, scenario.flush_bytes);
         let direct_bytes_min = scenario.direct_bytes_min;
@@ -322,7 +347,7 @@ impl Host {
 
     /// Fails the run if a disk is offline although no fault may end the process.
     fn check_disks(&mut self) {
-        let has_fault = !self.may_exit_with.is_empty() || !self.may_not_start.is_empty();
+        let has_fault = !self.may_exit_with.is_empty() || !self.may_not_start.is_empty() || self.is_being_filled;
         let has_all = self.is_ready() && self.offline_disk().is_none();
         if let Some(process) = &mut self.process {
             process.may_lack_a_disk =
@@ -340,7 +365,10 @@ impl Host {
     fn exited(&self, code: i32, message: &str) {
         self.world.trace(|| format!("{} exits with {code}: {message}", self.name()));
         let more = if self.is_ready() { &[][..] } else { &self.may_not_start };
+        let lacks_space =
+            self.is_being_filled && !self.is_ready() && may_lack_space(code, message, self.is_plain_restart);
         if !self.may_exit_with.iter().chain(more).any(|r| i32::from(r.code()) == code)
+            && !lacks_space
             && !self.removes_second_copy(message)
         {
             fail(format!("{} exited with code {code}: {message}", self.name()));

@@ -5,6 +5,7 @@ use crate::client::Connection;
 use crate::cluster::{ClusterPlan, later_directory, node_id};
 use crate::disks::{DISK_A, DISK_B, Sickness, describe, request_move};
 use crate::groups::text;
+use crate::lost_files::refuses_to_start;
 use crate::nemesis::ms;
 use crate::probe::Probe;
 use crate::producer::REQUEST_TIMEOUT;
@@ -589,6 +590,26 @@ fn startup_does_not_remove_a_directory_that_was_moved_by_hand_after_a_move() {
         cluster.start(&[0]);
         cluster.hosts.wait_until_ready().await;
         assert_eq!(disk_of(cluster, 0).await, second);
+        cluster.check_all().await;
+    });
+}
+
+/// The journals must be flushed. The exit code must not send the operator to look for corruption.
+#[test]
+fn a_change_of_cores_on_a_full_disk_is_refused_for_lack_of_space() {
+    with_cluster_of(Scenario { log_dirs: &[DATA_DIR, DISK_A], ..scenario() }, &[], async |cluster| {
+        cluster.write(1).await;
+        cluster.check_all().await;
+        assert_eq!(ask_to_move(cluster, 0, (TOPIC, 0), DATA_DIR).await, Some(ErrorCode::None));
+        wait_until_on(cluster, 0, (TOPIC, 0), DATA_DIR).await;
+        cluster.write(60).await;
+        cluster.kill(&[0]);
+        cluster.machine(0).set_disk_capacity(Some(0));
+        cluster.hosts.all[0].shards += 1;
+        assert!(refuses_to_start(&mut cluster.hosts, 0, vec![ExitReason::DataDirectory]).await);
+        cluster.machine(0).set_disk_capacity(None);
+        cluster.start(&[0]);
+        cluster.hosts.wait_until_ready().await;
         cluster.check_all().await;
     });
 }

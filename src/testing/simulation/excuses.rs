@@ -6,8 +6,10 @@
 //! | compaction gives a partition up, as in Kafka | the process that has met the fault ends |
 //! | a replica is set aside as corrupt | the same. Its directory stays |
 //! | a compacted replica is set aside as outdated | it is in sync again after it was removed or replaced, its first copy was interrupted, or its server has lost files or got old ones back |
+//! | a startup exits for lack of space, if it [needs some](may_lack_space) | another program no longer takes the space that the node frees |
 
 use crate::topics::ServerNumber;
+use coreline_broker::fatal::ExitReason;
 use coreline_io::Monotonic;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -50,6 +52,16 @@ fn directories(files: &[(PathBuf, u64)], partition: &str, find: fn(&str) -> Opti
 /// Returns the beginning of a path up to a directory that was set aside as corrupt.
 pub(crate) fn damaged_directory(path: &str) -> Option<&str> {
     path.split_once("-damaged/").map(|(directory, _)| directory)
+}
+
+/// Returns true if a startup may end with this exit while another program fills the disk. A plain restart needs space only in
+/// the steps that count on a reserve: the metadata log, and the journal's note about partitions that other cores have got.
+pub(crate) fn may_lack_space(code: i32, message: &str, is_plain_restart: bool) -> bool {
+    let has_any = |parts: &[&str]| parts.iter().any(|part| message.contains(part));
+    code == i32::from(ExitReason::DataDirectory.code())
+        && has_any(&["is full", "No space left on device", "no storage space"])
+        && (!is_plain_restart
+            || has_any(&["__cluster_metadata-0/log-", "the active controller", "other cores have now"]))
 }
 
 impl Excuses {
@@ -131,6 +143,16 @@ impl Excuses {
     pub(crate) fn may_have_set_aside(&self, server: ServerNumber, directory: &str) -> bool {
         self.has_failed_io(server, directory) || self.set_aside.contains(&(server, directory.to_owned()))
     }
+}
+
+#[test]
+fn a_full_disk_excuses_only_a_startup_that_needs_space_and_says_so() {
+    let (drain, note) =
+        ("the disk is full: change the number of cores", "is full: which partitions other cores have now");
+    let exits =
+        [(10, drain, false), (10, note, true), (10, drain, true), (14, drain, false), (10, "not writable", false)];
+    let excused = exits.map(|(code, message, is_plain_restart)| may_lack_space(code, message, is_plain_restart));
+    assert_eq!(excused, [true, true, false, false, false]);
 }
 
 #[test]

@@ -489,11 +489,12 @@ impl Nemesis {
         self.lasts(Box::new(end)).await;
     }
 
-    /// Another program takes the space for a moment. In [`crate::full_disks`], it stays taken.
+    /// Another program takes the space for a moment, and also the first blocks that the server frees: the capacity leaves out the
+    /// padding of its files. In [`crate::full_disks`], the space stays taken, but the server keeps what it frees.
     async fn full_disk(&mut self, at: ServerNumber) {
         let used = self.host(at).used_bytes();
         self.host(at).node().set_disk_capacity(Some(used + self.rng.below(100_000)));
-        self.hosts.all[at].may_not_start = DISK_EXITS.to_vec();
+        self.hosts.all[at].is_being_filled = true;
         self.hosts.pass(ms(20 + self.rng.below(300))).await;
         if self.rng.one_in(3) {
             let power = !self.world.scenario.written && self.rng.one_in(2);
@@ -504,7 +505,7 @@ impl Nemesis {
     }
 
     async fn almost_full_disk(&mut self, at: ServerNumber) {
-        self.hosts.all[at].may_not_start = DISK_EXITS.to_vec();
+        self.hosts.all[at].is_being_filled = true;
         for _ in 0..1 + self.rng.below(8) {
             let left = self.rng.below(5000);
             self.host(at).node().set_disk_capacity(Some(self.host(at).used_bytes() + left));
@@ -519,7 +520,7 @@ impl Nemesis {
         // A start that has just failed takes a moment to end.
         self.hosts.pass(ms(if self.host(at).is_ready() { 1 } else { 20 })).await;
         self.hosts.all[at].check_exit();
-        self.hosts.all[at].may_not_start.clear();
+        self.hosts.all[at].is_being_filled = false;
     }
 
     /// Makes all reads of one partition fail. This may end the process only if it must read the last block of a segment to
