@@ -21,9 +21,10 @@ use coreline_broker::fatal::ExitReason;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::describe_health::{DescribeHealthRequest, STUCK};
 use coreline_io::Clock;
-use coreline_io::sim::{DiskFaults, DiskOp, SimRng};
+use coreline_io::sim::{DiskFaults, DiskOp, SimNode, SimRng, seeds};
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest, TopicName};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -614,56 +615,72 @@ fn a_change_of_cores_on_a_full_disk_is_refused_for_lack_of_space() {
     });
 }
 
-/// Partitions set records aside one after the other. While this one waits, `disturb` makes it follow its leader anew. Another
-/// partition delays further truncations until the follower could have fetched new records. `disturb` gets the follower and the leader.
-fn truncates_once(disturb: impl AsyncFnOnce(&mut Cluster, ServerNumber, ServerNumber)) {
+/// The partitions of [`truncates_once`].
+const TRUNCATING: [(&str, i32); 3] = [(TOPIC, 0), (OTHER, 0), (OTHER, 1)];
+
+/// Writes the records with these numbers to each of them.
+async fn write_to_all(cluster: &mut Cluster, numbers: Range<u32>) {
+    cluster.write(numbers.end - numbers.start).await;
+    let mut probe = Probe::new(&cluster.world);
+    for number in numbers {
+        let id = RecordId { producer: 1, number };
+        let batch = records::encode(0, id, &[100], false, cluster.world.client.wall_ms(), Codec::None, None);
+        for index in 0..2 {
+            let write = async |_: &_| probe.send((OTHER, index), batch.clone(), ALL).await;
+            cluster.until("write to the other topic", write).await;
+        }
+    }
+}
+
+/// Returns the files in which a partition has set records aside, or has begun to.
+fn files_aside(machine: &SimNode, (topic, index): (&str, i32)) -> Vec<PathBuf> {
+    let is_aside = |path: &str| path.contains(&format!("/{topic}-{index}.")) && path.contains("-truncated/");
+    machine.files().into_iter().map(|(path, _)| path).filter(|path| is_aside(&path.to_string_lossy())).collect()
+}
+
+/// 3 partitions set records aside one after the other, in an order that the seed chooses. While the first one does, `disturb` makes
+/// the others follow their leader anew. The third delays a further truncation of the second until that could have fetched new
+/// records. `disturb` gets the follower, the leader, and the partitions that wait.
+fn truncates_once(disturb: impl AsyncFnOnce(&mut Cluster, ServerNumber, ServerNumber, Vec<(&'static str, i32)>)) {
     let settings = [("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")];
     let plan = Some(ClusterPlan::of_three_with_a_controller(&SimRng::new(1)));
     let scenario = Scenario { log_dirs: &[DISK_A, DISK_B], cluster: plan, ..scenario() };
-    // With this seed, a partition of the other topic sets its records aside first. Otherwise a move would wait for that.
-    with_seeded_cluster(2, scenario, &settings, async |cluster| {
+    with_seeded_cluster(seeds(1).start, scenario, &settings, async |cluster| {
         cluster.create(OTHER, 2, &settings).await;
-        cluster.write(5).await;
+        write_to_all(cluster, 0..5).await;
         let [first, second, last] = cluster.all_in_sync().await.replicas[..] else { panic!("3 replicas") };
-        let write_other = async |cluster: &mut Cluster| {
-            let mut probe = Probe::new(&cluster.world);
-            for index in 0..2 {
-                let id = RecordId { producer: 1, number: 0 };
-                let batch = records::encode(0, id, &[100], false, cluster.world.client.wall_ms(), Codec::None, None);
-                let write = async |_: &_| probe.send((OTHER, index), batch.clone(), ALL).await;
-                cluster.until("write to the other topic", write).await;
-            }
-        };
-        // An empty replica would not be elected.
-        write_other(cluster).await;
         cluster.kill(&[last]);
         cluster.all_tell("a follower leaves", |partition| partition.in_sync.len() == 2).await;
-        cluster.write(10).await;
-        write_other(cluster).await;
+        write_to_all(cluster, 5..15).await;
         // High watermarks reach the disks.
         cluster.hosts.pass(ms(6000)).await;
         cluster.kill(&[first, second]);
         cluster.start(&[last]);
         cluster.partition("an unclean election", |partition| partition.leader == Some(last)).await;
         cluster.give_up_from(5);
-        cluster.write(5).await;
+        write_to_all(cluster, 15..20).await;
 
-        cluster.machine(first).disk_faults(|faults| {
-            faults.slow(DiskOp::Read, &format!("/{TOPIC}-0/"), ms(10));
-            faults.slow(DiskOp::Read, &format!("/{OTHER}-1/"), ms(100));
-            faults.slow(DiskOp::Write, "-truncated", ms(20_000));
-        });
+        let machine = cluster.machine(first).clone();
+        machine.disk_faults(|faults| faults.slow(DiskOp::Write, "-truncated", ms(20_000)));
         cluster.start(&[first]);
-        cluster.hosts.pass(ms(3000)).await;
-        disturb(cluster, first, last).await;
+        let waiting = || Vec::from_iter(TRUNCATING.into_iter().filter(|it| files_aside(&machine, *it).is_empty()));
+        let has_begun = async |_: &_| if waiting().len() == 2 { Ok(()) } else { Err(format!("{:?}", waiting())) };
+        cluster.until("1 partition sets records aside", has_begun).await;
+        // The others learn that they must, too.
+        cluster.hosts.pass(ms(2000)).await;
+        disturb(cluster, first, last, waiting()).await;
+        assert_eq!(waiting().len(), 2, "the others still wait");
+        // Long enough for a second copy.
         cluster.hosts.pass(ms(80_000)).await;
-        let machine = cluster.machine(first);
-        let is_aside = |path: &str| path.contains(&format!("/{TOPIC}-0.")) && path.contains("-truncated/");
-        let paths = machine.files().into_iter().map(|(path, _)| path).filter(|path| is_aside(&path.to_string_lossy()));
-        let batches =
-            paths.flat_map(|path| records::decode(0, &machine.file_contents(path).expect("a file")).expect("batches"));
-        let numbers: Vec<u32> = batches.flat_map(|batch| batch.records).map(|record| record.id.number).collect();
-        assert_eq!(numbers, Vec::from_iter(5..15));
+        for partition in TRUNCATING {
+            let decode = |path: PathBuf| records::decode(0, &machine.file_contents(path).expect("a file"));
+            let batches = files_aside(&machine, partition).into_iter().flat_map(|path| decode(path).expect("batches"));
+            let mut numbers: Vec<u32> =
+                batches.flat_map(|batch| batch.records).map(|record| record.id.number).collect();
+            // A write that has waited for the killed follower may have been repeated.
+            numbers.dedup();
+            assert_eq!(numbers, Vec::from_iter(5..15), "{partition:?}");
+        }
         cluster.start(&[second]);
         cluster.check_all().await;
     });
@@ -671,11 +688,13 @@ fn truncates_once(disturb: impl AsyncFnOnce(&mut Cluster, ServerNumber, ServerNu
 
 #[test]
 fn moves_do_not_make_a_follower_truncate_twice() {
-    truncates_once(async |cluster, follower, _| {
-        let from = disk_of(cluster, follower).await;
-        for to in [other_than(&from), &from] {
-            assert_eq!(ask_to_move(cluster, follower, (TOPIC, 0), to).await, Some(ErrorCode::None));
-            wait_until_on(cluster, follower, (TOPIC, 0), to).await;
+    truncates_once(async |cluster, follower, _, waiting| {
+        for replica in waiting {
+            let (from, _) = listed(cluster, follower, replica).await.remove(0);
+            for to in [other_than(&from), &from] {
+                assert_eq!(ask_to_move(cluster, follower, replica, to).await, Some(ErrorCode::None));
+                wait_until_on(cluster, follower, replica, to).await;
+            }
         }
     });
 }
@@ -683,7 +702,7 @@ fn moves_do_not_make_a_follower_truncate_twice() {
 /// No other replica may lead, so the leader keeps its epoch.
 #[test]
 fn a_leader_that_is_fenced_for_a_while_does_not_make_a_follower_truncate_twice() {
-    truncates_once(async |cluster, _, leader| {
+    truncates_once(async |cluster, _, leader, _| {
         for topic in [TOPIC, OTHER] {
             let forbid =
                 async |world: &_| racks::set(world, Some(topic), "unclean.leader.election.enable", "false").await;
