@@ -9,6 +9,7 @@ use crate::bit_rot;
 use crate::broker::Hosts;
 use crate::cluster::{ClusterPlan, Replication, node_id};
 use crate::cut_off;
+use crate::damaged_file;
 use crate::erasure;
 use crate::full_disks;
 use crate::handovers;
@@ -53,6 +54,8 @@ pub(crate) enum Finale {
     Handovers,
     /// See [`lost_files`].
     LostFiles,
+    /// See [`damaged_file`].
+    DamagedFile,
     /// See [`cut_off`].
     CutOff,
     /// See [`restore`].
@@ -81,6 +84,7 @@ const CHOSEN: &[Finale] = &[
     Finale::Shrinking,
     Finale::Handovers,
     Finale::LostFiles,
+    Finale::DamagedFile,
     Finale::CutOff,
     Finale::Restore,
     Finale::OlderController,
@@ -102,6 +106,7 @@ impl Finale {
             "shrinking" => Some(Self::Shrinking),
             "handovers" => Some(Self::Handovers),
             "lost_files" => Some(Self::LostFiles),
+            "damaged_file" => Some(Self::DamagedFile),
             "cut_off" => Some(Self::CutOff),
             "restore" => Some(Self::Restore),
             "older_controller" => Some(Self::OlderController),
@@ -153,6 +158,18 @@ impl Finale {
                 let is_kept = |replication: Replication| replication.factor > 1 && replication.min_in_sync > 1;
                 scenario.replication().is_some_and(is_kept)
             }
+            Self::DamagedFile => match &scenario.cluster {
+                // Until the next checkpoint, only a later write to the journal proves that a direct write was whole.
+                None => scenario.direct_bytes_min > 1,
+                // The others must be able to elect a leader and to move the high watermark by themselves.
+                Some(plan) => {
+                    let has_three = plan.voters().count() >= 3 && plan.replication.is_some_and(|it| it.factor == 3);
+                    has_three
+                        && Self::LostFiles.fits(scenario)
+                        && !scenario.loses_metadata()
+                        && scenario.features.racks == 0
+                }
+            },
             Self::Shrinking => {
                 !scenario.loses_metadata() && scenario.cluster.as_ref().is_some_and(|cluster| cluster.servers.len() > 1)
             }
@@ -199,6 +216,7 @@ pub(crate) async fn play_last(world: &Rc<World>, hosts: &mut Hosts) {
         Some(
             Finale::Shrinking
                 | Finale::LostFiles
+                | Finale::DamagedFile
                 | Finale::OlderController
                 | Finale::MovedAway
                 | Finale::UnfinishedCopy
@@ -212,6 +230,7 @@ pub(crate) async fn play_last(world: &Rc<World>, hosts: &mut Hosts) {
         Some(
             Finale::Shrinking
                 | Finale::LostFiles
+                | Finale::DamagedFile
                 | Finale::MovedAway
                 | Finale::UnfinishedCopy
                 | Finale::FullDisks
@@ -224,6 +243,7 @@ pub(crate) async fn play_last(world: &Rc<World>, hosts: &mut Hosts) {
         Some(Finale::Retention) => retention::run(world, hosts).await,
         Some(Finale::Shrinking) => shrinking::run(world, hosts).await,
         Some(Finale::LostFiles) => lost_files::run(world, hosts).await,
+        Some(Finale::DamagedFile) => damaged_file::run(world, hosts).await,
         Some(Finale::Restore) => restore::run(world, hosts).await,
         Some(Finale::OlderController) => older_controller::run(world, hosts).await,
         Some(Finale::ReturnedDisks) => returned_disks::run(world, hosts).await,

@@ -2,18 +2,13 @@
 //! each can be restarted, and all resume by themselves.
 
 use crate::broker::{Host, Hosts};
-use crate::client::Connection;
-use crate::groups::text;
 use crate::nemesis::ms;
-use crate::producer::REQUEST_TIMEOUT;
 use crate::racks;
 use crate::scenario::pick;
 use crate::side_topic::{self, Writer};
-use crate::small_cluster::{lost, scenario, with_seeded_cluster};
+use crate::small_cluster::{scenario, with_seeded_cluster};
 use crate::world::{World, server_name};
 use coreline_io::Clock;
-use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use kafka_protocol::messages::{DeleteRecordsRequest, TopicName};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -97,13 +92,7 @@ fn leave_free(host: &Host, bytes: u64) {
 }
 
 async fn delete_records(world: &World) -> Result<(), String> {
-    let leader = side_topic::find(world, TOPIC).await?.leader.ok_or("no leader")?;
-    let all = DeleteRecordsPartition::default().with_offset(-1);
-    let topic = DeleteRecordsTopic::default().with_name(TopicName(text(TOPIC))).with_partitions(vec![all]);
-    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(1000);
-    let connection = Connection::open_to(world, "operator", leader).await.map_err(lost)?;
-    let response = connection.call(2, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
-    if response.topics[0].partitions[0].error_code == 0 { Ok(()) } else { Err(format!("{response:?}")) }
+    side_topic::delete_records(world, TOPIC, -1).await
 }
 
 #[test]

@@ -44,7 +44,7 @@
 //! | `group_oracle` | checks answers about consumer groups; pure |
 //! | `transaction_oracle`, `cycles` | checks answers about transactions; pure |
 //! | `broker`, `nemesis` | the machines of the servers, and the faults that happen to them |
-//! | `finale`, `kills`, `cut_off`, `unreadable`, `handovers`, `retention`, `shrinking`, `lost_files`, `restore`, `older_controller`, `returned_disks`, `full_disks`, `erasure`, `bit_rot`, `unfinished_copy`, `moved_away` | chains of faults at the end of some seeds |
+//! | `finale`, `kills`, `cut_off`, `unreadable`, `handovers`, `retention`, `shrinking`, `lost_files`, `damaged_file`, `restore`, `older_controller`, `returned_disks`, `full_disks`, `erasure`, `bit_rot`, `unfinished_copy`, `moved_away` | chains of faults at the end of some seeds |
 //! | `all_logs` | the records that some finales must bring back |
 //! | `probe` | a client that finales use |
 //! | `client`, `links` | a connection, and the way of a client through a cluster |
@@ -84,6 +84,7 @@ mod consumer_member;
 mod coverage;
 mod cut_off;
 mod cycles;
+mod damaged_file;
 mod deleted_keys;
 mod disk_tests;
 mod disks;

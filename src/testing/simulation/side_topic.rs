@@ -22,18 +22,20 @@ use coreline_io::Clock;
 use kafka_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
-use kafka_protocol::messages::{BrokerId, CreateTopicsRequest, TopicName};
+use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use kafka_protocol::messages::{BrokerId, CreateTopicsRequest, DeleteRecordsRequest, TopicName};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
 
 /// The names of all such topics.
-pub(crate) const ALL: [&str; 14] = [
+pub(crate) const ALL: [&str; 15] = [
     archive::TOPIC,
     deleted_keys::TOPIC,
     crate::full_disks::TOPIC,
     crate::erasure::TOPIC,
     crate::bit_rot::TOPIC,
+    crate::damaged_file::TOPIC,
     crate::unfinished_copy::TOPIC,
     crate::governance::TOPIC,
     older_controller::TOPIC,
@@ -162,6 +164,17 @@ async fn send(world: &World, topic: CreatableTopic) -> Result<(), String> {
         Some(ErrorCode::None | ErrorCode::TopicAlreadyExists) => Ok(()),
         code => Err(format!("creating {name}: {code:?} {:?}", answer.topics[0].error_message)),
     }
+}
+
+/// Deletes the records of a topic before an offset, or with -1 all of them.
+pub(crate) async fn delete_records(world: &World, topic: &str, before: i64) -> Result<(), String> {
+    let leader = find(world, topic).await?.leader.ok_or("no leader")?;
+    let wanted = DeleteRecordsPartition::default().with_offset(before);
+    let topic = DeleteRecordsTopic::default().with_name(TopicName(text(topic))).with_partitions(vec![wanted]);
+    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(1000);
+    let connection = Connection::open_to(world, "operator", leader).await.map_err(lost)?;
+    let response = connection.call(2, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
+    if response.topics[0].partitions[0].error_code == 0 { Ok(()) } else { Err(format!("{response:?}")) }
 }
 
 /// Returns the key of the record with this number.

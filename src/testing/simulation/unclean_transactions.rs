@@ -44,7 +44,7 @@ const TIMEOUT_MS: i32 = 5_000;
 const TRANSACTIONAL: i16 = 0x10;
 
 /// A transaction with 1 record. Each has a producer of its own: as in Kafka, a later marker of the same producer would end it.
-struct Transaction {
+pub(crate) struct Transaction {
     name: TransactionalId,
     producer: (ProducerId, i16),
 }
@@ -67,14 +67,14 @@ async fn coordinator(world: &World, name: &TransactionalId) -> Result<Connection
     Connection::open_to(world, WHO, found.map_err(|code| format!("error {code}"))?).await.map_err(lost)
 }
 
-async fn leader(world: &World) -> Result<(Partition, Connection), String> {
-    let partition = side_topic::find(world, TOPIC).await?;
+async fn leader(world: &World, topic: &str) -> Result<(Partition, Connection), String> {
+    let partition = side_topic::find(world, topic).await?;
     let connection = Connection::open_to(world, WHO, partition.leader.ok_or("no leader")?).await.map_err(lost)?;
     Ok((partition, connection))
 }
 
 impl Transaction {
-    async fn begin(world: &World, number: usize, timeout_ms: i32) -> Result<Self, String> {
+    pub(crate) async fn begin(world: &World, number: usize, timeout_ms: i32) -> Result<Self, String> {
         let name = TransactionalId(text(&format!("{PREFIX}{number}")));
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(name.clone()))
@@ -85,9 +85,9 @@ impl Transaction {
         check(answer.error_code).map(|()| Self { name, producer: (answer.producer_id, answer.producer_epoch) })
     }
 
-    async fn write(&self, world: &World) -> Result<(), String> {
+    pub(crate) async fn write(&self, world: &World, topic: &str) -> Result<(), String> {
         let (id, epoch) = self.producer;
-        let added = AddPartitionsToTxnTopic::default().with_name(TopicName(text(TOPIC))).with_partitions(vec![0]);
+        let added = AddPartitionsToTxnTopic::default().with_name(TopicName(text(topic))).with_partitions(vec![0]);
         let request = AddPartitionsToTxnRequest::default()
             .with_v3_and_below_transactional_id(self.name.clone())
             .with_v3_and_below_producer_id(id)
@@ -99,17 +99,17 @@ impl Transaction {
             BatchBuilder::default().producer(ids::ProducerId(id.0), ProducerEpoch(epoch), 0).attributes(TRANSACTIONAL);
         let batch = builder.push(world.client.wall_ms(), Some(b"t"), Some(b"value")).build(Offset(0), LeaderEpoch(-1));
         let data = PartitionProduceData::default().with_records(Some(batch.into()));
-        let data = TopicProduceData::default().with_name(TopicName(text(TOPIC))).with_partition_data(vec![data]);
+        let data = TopicProduceData::default().with_name(TopicName(text(topic))).with_partition_data(vec![data]);
         let request = ProduceRequest::default()
             .with_transactional_id(Some(self.name.clone()))
             .with_acks(ALL)
             .with_timeout_ms(2000)
             .with_topic_data(vec![data]);
-        let answer = leader(world).await?.1.call(9, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
+        let answer = leader(world, topic).await?.1.call(9, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
         check(answer.responses[0].partition_responses[0].error_code)
     }
 
-    async fn end(&self, world: &World, commits: bool) -> Result<(), String> {
+    pub(crate) async fn end(&self, world: &World, commits: bool) -> Result<(), String> {
         let request = EndTxnRequest::default()
             .with_transactional_id(self.name.clone())
             .with_producer_id(self.producer.0)
@@ -154,7 +154,7 @@ pub(crate) async fn run(world: Rc<World>) {
     while all.len() < TRANSACTIONS_MAX && !world.finishing.get() {
         let transaction = world.retry(WHO, async || Transaction::begin(&world, all.len(), TIMEOUT_MS).await).await;
         let since = world.metadata.unclean_history().len();
-        let commits = transaction.write(&world).await.is_ok() && rng.one_in(2);
+        let commits = transaction.write(&world, TOPIC).await.is_ok() && rng.one_in(2);
         // Meanwhile, a replica may get the record and leave the ISR.
         world.client.sleep(ms(rng.below(1500))).await;
         let is_told = transaction.end(&world, commits).await.is_ok();
@@ -171,7 +171,7 @@ pub(crate) async fn run(world: Rc<World>) {
 /// Checks the markers, and fails while a transaction is open. With `aborts`, aborts the first one if it may hang.
 async fn all_have_ended(world: &World, all: &mut BTreeMap<i64, Known>, aborts: bool) -> Result<(), String> {
     side_topic::in_sync(world, TOPIC).await?;
-    let (partition, connection) = leader(world).await?;
+    let (partition, connection) = leader(world, TOPIC).await?;
     let ask = async |time| replicas::offset(&connection, &partition, time).await.map_err(lost);
     let range = (ask(EARLIEST).await?, ask(LATEST).await?);
     let batches = replicas::read(world, &connection, &partition, range).await;
@@ -218,9 +218,9 @@ fn a_transaction_that_has_lost_its_marker_is_reported_until_it_is_aborted() {
             cluster.until(TOPIC, async |world| side_topic::in_sync(world, TOPIC).await).await;
         let follower = replicas.into_iter().find(|server| Some(*server) != leader).expect("there are 2 replicas");
         let transaction = cluster.until("begin", async |world| Transaction::begin(world, 0, 60_000).await).await;
-        cluster.until("write", async |world| transaction.write(world).await).await;
+        cluster.until("write", async |world| transaction.write(world, TOPIC).await).await;
         let is_stable_at = async |world: &World, expected: i64| {
-            let found = last_stable(&self::leader(world).await?.1).await?;
+            let found = last_stable(&self::leader(world, TOPIC).await?.1).await?;
             if found == expected { Ok(()) } else { Err(format!("the last stable offset is {found}")) }
         };
         cluster.kill(&[follower]);
@@ -243,7 +243,9 @@ fn a_transaction_that_has_lost_its_marker_is_reported_until_it_is_aborted() {
         assert_eq!(problems, [], "a transaction gets the longest timeout again, whatever the age of its records");
         cluster.world.handle.sleep(Duration::from_secs(100)).await;
         reports(cluster, leader, Some(("transaction", "at offset 0"))).await;
-        cluster.until("abort", async |world| abort(&self::leader(world).await?.1, transaction.producer).await).await;
+        cluster
+            .until("abort", async |world| abort(&self::leader(world, TOPIC).await?.1, transaction.producer).await)
+            .await;
         cluster.world.handle.sleep(Duration::from_secs(30)).await;
         reports(cluster, leader, None).await;
     });
