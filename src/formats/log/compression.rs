@@ -5,7 +5,7 @@
 
 use super::batch::Compression;
 use std::io::{self, Read, Write};
-use zstd::zstd_safe::{DCtx, ResetDirective};
+use std::ops::Range;
 
 /// Limit on the decompressed records of one batch.
 pub const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
@@ -15,8 +15,6 @@ const XERIAL_MAGIC: &[u8] = b"\x82SNAPPY\0";
 const XERIAL_HEADER: usize = 16;
 /// A snappy block grows at most by this factor: its longest copy element makes 64 bytes from 3.
 const SNAPPY_RATIO_MAX: usize = 64 / 3 + 1;
-/// The largest snappy block that counts as a short step. The batches of librdkafka are one block of up to 1 MB by default.
-const SNAPPY_STEP_MAX: usize = 1 << 20;
 
 /// Decompresses `bytes`.
 ///
@@ -48,49 +46,11 @@ impl<'a> Decompressor<'a> {
             Compression::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(bytes)),
             Compression::Lz4 => Box::new(Lz4Frame(Some(lz4::Decoder::new(bytes)?))),
             Compression::Zstd => Box::new(zstd::stream::read::Decoder::with_buffer(bytes)?),
-            Compression::Snappy => Box::new(SnappyBlocks::new(bytes, max)?),
-        };
-        Ok(Self::bounded(reader, max))
-    }
-
-    /// As [`Self::new`], for a caller that must not pause for long. A snappy block is decoded as a whole, so a large one is an error.
-    pub(super) fn in_steps(
-        codec: Compression,
-        bytes: &'a [u8],
-        max: usize,
-        zstd: &'a mut ZstdContext,
-    ) -> io::Result<Self> {
-        match codec {
-            Compression::Snappy => Ok(Self::bounded(Box::new(SnappyBlocks::new(bytes, SNAPPY_STEP_MAX)?), max)),
-            Compression::Zstd => {
-                let context = zstd.0.get_or_insert_with(DCtx::create);
-                let reset = context.reset(ResetDirective::SessionOnly);
-                reset.map_err(|code| io::Error::other(zstd::zstd_safe::get_error_name(code)))?;
-                Ok(Self::bounded(Box::new(zstd::stream::read::Decoder::with_context(bytes, context)), max))
+            Compression::Snappy => {
+                Box::new(SnappyReader { blocks: SnappyBlocks::new(bytes)?, block: Vec::new(), unread: 0..0, max })
             }
-            _ => Self::new(codec, bytes, max),
-        }
-    }
-
-    fn bounded(reader: Box<dyn Read + 'a>, max: usize) -> Self {
-        Self(Box::new(Bounded { reader, left: max, max }))
-    }
-}
-
-/// The state of a Zstandard decoder, which costs more to create than a small batch to decode.
-#[derive(Default)]
-pub(super) struct ZstdContext(Option<DCtx<'static>>);
-
-impl ZstdContext {
-    /// Frees a window that is larger than those of the usual compression levels.
-    pub(super) fn shrink(&mut self) {
-        self.0.take_if(|context| context.sizeof() > 4 << 20);
-    }
-}
-
-impl std::fmt::Debug for ZstdContext {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("ZstdContext")
+        };
+        Ok(Self(Box::new(Bounded { reader, left: max, max })))
     }
 }
 
@@ -130,38 +90,64 @@ impl Read for Bounded<'_> {
     }
 }
 
-/// The blocks of Java's snappy framing, decompressed one after another.
-struct SnappyBlocks<'a> {
-    rest: &'a [u8],
-    block: Vec<u8>,
-    at: usize,
-    max: usize,
+/// Returns `len` bytes of a buffer from `start` on. The buffer never shrinks, so that each of its bytes is cleared only once.
+pub(super) fn space(buffer: &mut Vec<u8>, start: usize, len: usize) -> &mut [u8] {
+    let end = start + len;
+    if buffer.len() < end {
+        buffer.resize(end, 0);
+    }
+    &mut buffer[start..end]
+}
+
+/// The blocks of a snappy stream that are still to be decompressed.
+pub(super) enum SnappyBlocks<'a> {
+    /// One block without framing.
+    Raw(&'a [u8]),
+    /// Blocks in Java's framing.
+    Framed(&'a [u8]),
 }
 
 impl<'a> SnappyBlocks<'a> {
-    fn new(bytes: &'a [u8], max: usize) -> io::Result<Self> {
-        let mut blocks = Self { rest: &[], block: Vec::new(), at: 0, max };
+    pub(super) fn new(bytes: &'a [u8]) -> io::Result<Self> {
         if bytes.starts_with(XERIAL_MAGIC) {
-            blocks.rest = bytes.get(XERIAL_HEADER..).ok_or_else(snappy_cut)?;
+            bytes.get(XERIAL_HEADER..).map(Self::Framed).ok_or_else(snappy_cut)
         } else {
-            snappy_block(bytes, max, &mut blocks.block)?;
+            Ok(Self::Raw(bytes))
         }
-        Ok(blocks)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        matches!(self, Self::Framed([]))
+    }
+
+    /// Writes the next block, of at most `max` bytes, to `out` from `start` on, and returns its size.
+    pub(super) fn decompress_next(&mut self, max: usize, out: &mut Vec<u8>, start: usize) -> io::Result<usize> {
+        let (block, rest) = match *self {
+            Self::Raw(block) => block.split_at(block.len()),
+            Self::Framed(blocks) => next_snappy_block(blocks)?,
+        };
+        let length = snappy_block(block, max, out, start)?;
+        *self = Self::Framed(rest);
+        Ok(length)
     }
 }
 
-impl Read for SnappyBlocks<'_> {
+struct SnappyReader<'a> {
+    blocks: SnappyBlocks<'a>,
+    block: Vec<u8>,
+    /// A part of `block`.
+    unread: Range<usize>,
+    max: usize,
+}
+
+impl Read for SnappyReader<'_> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        while self.at == self.block.len() && !self.rest.is_empty() {
-            let (block, after) = next_snappy_block(self.rest)?;
-            self.block.clear();
-            self.at = 0;
-            snappy_block(block, self.max, &mut self.block)?;
-            self.rest = after;
+        while self.unread.is_empty() && !self.blocks.is_empty() {
+            self.unread = 0..self.blocks.decompress_next(self.max, &mut self.block, 0)?;
         }
-        let count = buf.len().min(self.block.len() - self.at);
-        buf[..count].copy_from_slice(&self.block[self.at..self.at + count]);
-        self.at += count;
+        let count = buf.len().min(self.unread.len());
+        buf[..count].copy_from_slice(&self.block[self.unread.start..self.unread.start + count]);
+        self.unread.start += count;
         Ok(count)
     }
 }
@@ -311,10 +297,10 @@ fn too_large(max: usize) -> io::Error {
     io::Error::new(io::ErrorKind::FileTooLarge, format!("records take more than {max} bytes uncompressed"))
 }
 
-fn snappy_block(block: &[u8], max: usize, out: &mut Vec<u8>) -> io::Result<()> {
+fn snappy_block(block: &[u8], max: usize, out: &mut Vec<u8>, start: usize) -> io::Result<usize> {
     let invalid = |e: snap::Error| io::Error::new(io::ErrorKind::InvalidData, e);
     let length = snap::raw::decompress_len(block).map_err(invalid)?;
-    if out.len() + length > max {
+    if length > max {
         return Err(too_large(max));
     }
     // Three bytes expand to 64 at most. Refuse a larger claimed length before memory is allocated for it.
@@ -322,10 +308,7 @@ fn snappy_block(block: &[u8], max: usize, out: &mut Vec<u8>) -> io::Result<()> {
         let claim = format!("a snappy block of {} bytes claims {length}", block.len());
         return Err(io::Error::new(io::ErrorKind::InvalidData, claim));
     }
-    let start = out.len();
-    out.resize(start + length, 0);
-    snap::raw::Decoder::new().decompress(block, &mut out[start..]).map_err(invalid)?;
-    Ok(())
+    snap::raw::Decoder::new().decompress(block, space(out, start, length)).map_err(invalid)
 }
 
 #[cfg(test)]

@@ -32,6 +32,7 @@ pub mod schema_ids;
 pub mod segment;
 pub mod segment_mark;
 pub mod segment_roll;
+mod stepped_decoder;
 pub mod stepped_scan;
 pub mod synthetic_batches;
 pub mod transaction_verification;

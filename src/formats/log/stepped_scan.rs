@@ -2,17 +2,15 @@
 //! records never exist as a whole, and the caller may do other work between two steps.
 
 use super::batch::{HEADER_LEN, RecordBatchHeader};
-use super::compression::{DECOMPRESSED_BYTES_MAX, Decompressor, ZstdContext};
+use super::compression::DECOMPRESSED_BYTES_MAX;
 pub use super::record_scan::Scan;
 use super::record_scan::begins_with_whole_record;
-use std::io::Read;
-use std::ops::ControlFlow;
+use super::stepped_decoder::{Contexts, STEP_BYTES, SteppedDecoder};
+use std::ops::{ControlFlow, Range};
 
-/// The most bytes that one step asks its decoder for.
-const STEP_BYTES: usize = 64 << 10;
-/// Up to these sizes, before and after decompression, a scan takes some microseconds.
+/// Up to this size, a batch is scanned at once, unless its records take more than one step. That step is then wasted, which
+/// needs a compression ratio above 16.
 const SMALL_BATCH_BYTES: usize = 4 << 10;
-const SMALL_RECORDS_BYTES: usize = 16 << 10;
 /// A window that has grown beyond this size for a large record is not kept.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 
@@ -20,11 +18,11 @@ const KEPT_BYTES_MAX: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub struct ScanBuffers {
     window: Vec<u8>,
-    zstd: ZstdContext,
+    contexts: Contexts,
 }
 
 impl ScanBuffers {
-    /// Begins to scan a compressed batch. Returns `None` if its stream is invalid, or cannot be read in short steps.
+    /// Begins to scan a compressed batch. Returns `None` if the header of its stream is invalid.
     pub fn begin<'a>(&'a mut self, header: &RecordBatchHeader, batch: &'a [u8]) -> Option<SteppedScan<'a>> {
         self.begin_within(header, batch, DECOMPRESSED_BYTES_MAX)
     }
@@ -34,7 +32,7 @@ impl ScanBuffers {
         if batch.len() > SMALL_BATCH_BYTES {
             return None;
         }
-        let mut scan = self.begin_within(header, batch, SMALL_RECORDS_BYTES)?;
+        let mut scan = self.begin_within(header, batch, STEP_BYTES)?;
         std::iter::repeat_with(|| scan.step()).find_map(ControlFlow::break_value)?
     }
 
@@ -45,11 +43,10 @@ impl ScanBuffers {
         max: usize,
     ) -> Option<SteppedScan<'a>> {
         let body = batch.get(HEADER_LEN..header.size_in_bytes())?;
-        let reader = Decompressor::in_steps(header.compression().ok()?, body, max, &mut self.zstd);
         Some(SteppedScan {
-            reader: reader.ok()?,
+            decoder: SteppedDecoder::new(header.compression().ok()?, body, max, &mut self.contexts)?,
             window: &mut self.window,
-            filled: 0,
+            unscanned: 0..0,
             scanned: 0,
             header: *header,
             found: Scan::EMPTY,
@@ -61,17 +58,17 @@ impl ScanBuffers {
         if self.window.len() > KEPT_BYTES_MAX {
             self.window = Vec::new();
         }
-        self.zstd.shrink();
+        self.contexts.shrink();
     }
 }
 
 /// A scan in progress.
 #[derive(Debug)]
 pub struct SteppedScan<'a> {
-    reader: Decompressor<'a>,
-    /// Its first `filled` bytes are the beginning of the next record.
+    decoder: SteppedDecoder<'a>,
     window: &'a mut Vec<u8>,
-    filled: usize,
+    /// The part of the window that begins with the next record.
+    unscanned: Range<usize>,
     /// The number of records before that one.
     scanned: i32,
     header: RecordBatchHeader,
@@ -79,20 +76,24 @@ pub struct SteppedScan<'a> {
 }
 
 impl SteppedScan<'_> {
-    /// Scans the next piece. Ends with `None` if the records are not those that the header claims.
+    /// Scans the next piece. Ends with `None` if the records are not those that the header claims, or cannot be read in short steps.
     pub fn step(&mut self) -> ControlFlow<Option<Scan>> {
-        let end = self.filled + STEP_BYTES;
-        if self.window.len() < end {
-            self.window.resize(end, 0);
+        if !begins_with_whole_record(&self.window[self.unscanned.clone()]) {
+            if self.decoder.has_ended() {
+                let is_complete = self.unscanned.is_empty() && self.scanned == self.header.record_count;
+                return ControlFlow::Break(is_complete.then_some(self.found));
+            }
+            if self.unscanned.start > 0 {
+                self.window.copy_within(self.unscanned.clone(), 0);
+            }
+            let kept = self.unscanned.len();
+            let Some(added) = self.decoder.step(self.window, kept) else { return ControlFlow::Break(None) };
+            self.unscanned = 0..kept + added;
         }
-        let Ok(read) = self.reader.read(&mut self.window[self.filled..end]) else { return ControlFlow::Break(None) };
-        if read == 0 {
-            let is_complete = self.filled == 0 && self.scanned == self.header.record_count;
-            return ControlFlow::Break(is_complete.then_some(self.found));
-        }
-        let end = self.filled + read;
-        let mut rest = &self.window[..end];
-        while begins_with_whole_record(rest) {
+        let mut rest = &self.window[self.unscanned.clone()];
+        // A snappy block may hold the records of several steps.
+        let for_later = rest.len().saturating_sub(STEP_BYTES);
+        while rest.len() > for_later && begins_with_whole_record(rest) {
             if self.scanned == self.header.record_count
                 || self.found.add(&mut rest, self.scanned, self.header.base_timestamp).is_err()
             {
@@ -100,10 +101,7 @@ impl SteppedScan<'_> {
             }
             self.scanned += 1;
         }
-        self.filled = rest.len();
-        if self.filled < end {
-            self.window.copy_within(end - self.filled..end, 0);
-        }
+        self.unscanned.start = self.unscanned.end - rest.len();
         ControlFlow::Continue(())
     }
 }
@@ -158,12 +156,28 @@ mod tests {
     #[test]
     fn only_a_batch_that_stays_small_is_scanned_at_once() {
         for codec in CODECS {
-            let is_scanned = [1_000, 20_000].map(|bytes| {
+            let is_scanned = [20_000, 70_000].map(|bytes| {
                 let batch = built(codec, &[bytes]);
                 ScanBuffers::default().scan_small(&batch::parse_header(&batch).expect("a header"), &batch).is_some()
             });
             assert_eq!(is_scanned, [true, false], "{codec:?}");
         }
+    }
+
+    #[test]
+    fn a_large_snappy_block_is_scanned_in_several_steps() {
+        let plain = built(Compression::None, &[100; 2_000]);
+        let mut sent = built(Compression::Snappy, &[100; 2_000]);
+        sent.truncate(HEADER_LEN);
+        sent.extend(snap::raw::Encoder::new().compress_vec(&plain[HEADER_LEN..]).expect("to memory"));
+        let length = (sent.len() - batch::LENGTH_END) as i32;
+        sent[8..batch::LENGTH_END].copy_from_slice(&length.to_be_bytes());
+        let header = batch::parse_header(&sent).expect("a header");
+        let mut buffers = ScanBuffers::default();
+        assert!(stepped(&mut buffers, &header, &sent).is_some());
+        let mut scan = buffers.begin(&header, &sent).expect("a stream");
+        let steps = std::iter::repeat_with(|| scan.step()).take_while(ControlFlow::is_continue).count();
+        assert!(steps >= plain.len() / STEP_BYTES, "{steps} steps");
     }
 
     #[test]
