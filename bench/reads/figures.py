@@ -5,6 +5,7 @@ and the writeback on the clients' core. The last two need a quiet machine. `read
 and `faults` are page faults for a MiB. JIT is the part of Kafka's CPU seconds that its compilers took.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from statistics import median
 from typing import NamedTuple
@@ -64,20 +65,22 @@ def number(value: float) -> str:
     return f"{value:,.{0 if value >= 100 else 1 if value >= 10 else 2}f}"
 
 
-def table(measurements: list[Measurement], runs: int) -> str:
-    lines = ["| row | figure | Coreline | Kafka | Coreline / Kafka |", "| --- | --- | --- | --- | --- |"]
+def table(measurements: list[Measurement], runs: int, others: Sequence[str] = ()) -> str:
+    """`others` names further systems, whose columns follow Kafka's."""
+    header = ["row", "figure", "Coreline", "Kafka", *others, "Coreline / Kafka"]
+    lines = [f"| {' | '.join(header)} |", "| --- " * len(header) + "|"]
     for row in sorted(dict.fromkeys(one.row for one in measurements), key=lambda row: row[0]):
         of_row = [one for one in measurements if one.row == row]
         for figure in of_row[0].figures():
-            cells, medians = [], []
-            for system in "coreline", "kafka":
+            cells, medians = [], {}
+            for system in "coreline", "kafka", *others:
                 own = [one for one in of_row if one.system == system]
                 if values := [one.figures()[figure] for one in own if one.is_valid]:
-                    medians.append(median(values))
-                    cells.append(number(medians[-1]) + f" ({len(values)} of {runs} runs)" * (len(values) < runs))
+                    medians[system] = median(values)
+                    cells.append(number(medians[system]) + f" ({len(values)} of {runs} runs)" * (len(values) < runs))
                 else:
                     cells.append("not cold" if own else "–")
-            ratio = f"{medians[0] / medians[1]:.2f}" if len(medians) == 2 and medians[1] else "–"
+            ratio = f"{medians['coreline'] / medians['kafka']:.2f}" if "coreline" in medians and medians.get("kafka") else "–"
             lines.append(f"| {' | '.join([row, figure, *cells, ratio])} |")
     caveats = dict.fromkeys(f"- {one.system.title()}, {one.row}: {one.caveat}" for one in measurements if one.caveat and one.is_valid)
     return "\n".join([*lines, "", *caveats])

@@ -12,3 +12,8 @@ def test_a_pass_from_memory_is_left_out_of_the_median():
 
 def test_a_row_without_a_cold_pass_has_no_figure():
     assert "| c | MB/s | not cold | – | – |" in table([cold_read("coreline", 1, 0)], 1)
+
+
+def test_a_further_system_has_a_column_and_no_part_in_the_ratio():
+    passes = [cold_read("coreline", 1, 1), cold_read("kafka", 2, 1), cold_read("0.5.0", 4, 1)]
+    assert "| c | MB/s | 1,000 | 500 | 250 | 2.00 |" in table(passes, 1, ["0.5.0"])

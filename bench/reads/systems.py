@@ -94,10 +94,13 @@ class System(Cluster):
         self._tls = ssl.create_default_context(cafile=ca)
         return {"security.protocol": "SSL", "ssl.ca.location": str(ca)}
 
-    def begin(self) -> None:
+    def launch(self) -> None:
         self.format(*self.ids)
         self.spawn(*self.ids)
         until("all brokers serve", lambda: len(self._metadata().brokers) == len(self.ids))
+
+    def begin(self) -> None:
+        self.launch()
         self.create("warm", 12)
         self.warm_up()
         self.pin()

@@ -37,6 +37,18 @@ def test_reads(programs, flags):
     assert "| c cold, 100 partitions | MB/s |" in programs.output("scripts/bench/reads", *flags, "--quick")
 
 
+@pytest.mark.jvm
+@pytest.mark.long(minutes=2)
+def test_validation(programs):
+    printed = programs.output("scripts/bench/validation", "--quick")
+    assert "| a produce, zstd | CPU s/GiB |" in printed and "| c cold read, 12 partitions | MB/s |" in printed
+
+
+@pytest.mark.long(minutes=1)
+def test_leader_changes(programs):
+    assert "| Preferred election |" in programs.output("scripts/bench/leader-changes", 3)
+
+
 @pytest.mark.long(minutes=3)
 def test_shards(programs):
     """A node with 2, 16 and 64 shards."""
