@@ -76,7 +76,10 @@ impl Codec {
             }
             Self::Snappy => snap::raw::Encoder::new().compress_vec(bytes).expect("to memory"),
             Self::Lz4 => {
-                let mut w = lz4::EncoderBuilder::new().build(Vec::new()).expect("an encoder");
+                let mut w = lz4::EncoderBuilder::new()
+                    .block_mode(lz4::BlockMode::Independent)
+                    .build(Vec::new())
+                    .expect("an encoder");
                 w.write_all(bytes).expect("to memory");
                 w.finish().0
             }

@@ -89,7 +89,8 @@ fn request(dice: &mut Dice, api: &Api, version: i16) -> Vec<u8> {
 fn compressed(body: &[u8]) -> Vec<(i16, Vec<u8>)> {
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
     gzip.write_all(body).expect("a write to memory");
-    let mut lz4 = lz4::EncoderBuilder::new().build(Vec::new()).expect("an encoder");
+    let mut lz4 =
+        lz4::EncoderBuilder::new().block_mode(lz4::BlockMode::Independent).build(Vec::new()).expect("an encoder");
     lz4.write_all(body).expect("a write to memory");
     let (lz4, finished) = lz4.finish();
     finished.expect("an end");
