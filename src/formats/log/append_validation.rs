@@ -267,6 +267,10 @@ impl Intake<'_> {
             return Err(Refused::new(ErrorCode::InvalidTimestamp, message));
         }
         let batch = &mut bytes[..header.size_in_bytes()];
+        if !self.own && compression::has_dependent_blocks(header.compression()?, &batch[batch::HEADER_LEN..]) {
+            let message = "the lz4 frame has dependent blocks, which Kafka's consumer cannot read";
+            return Err(Refused::new(ErrorCode::InvalidRecord, message));
+        }
         if self.checks_timestamps() && header.is_log_append_time() {
             // In a topic of type `CreateTime`, the producer's timestamps count even if it set this attribute, as in
             // Kafka.
@@ -525,6 +529,23 @@ mod tests {
                 let compressed = codec != Compression::None;
                 assert_eq!(intake(&config).is_heavy(&sent), compressed);
             }
+        }
+    }
+
+    #[test]
+    fn lz4_with_dependent_blocks_is_refused() {
+        let plain = built(Compression::None, &[(None, b"a", 0)]);
+        for (mode, expected) in
+            [(lz4::BlockMode::Independent, None), (lz4::BlockMode::Linked, Some(ErrorCode::InvalidRecord))]
+        {
+            let header = built(Compression::Lz4, &[(None, b"a", 0)])[..batch::HEADER_LEN].to_vec();
+            let mut encoder = lz4::EncoderBuilder::new().block_mode(mode).build(header).expect("an encoder");
+            std::io::Write::write_all(&mut encoder, &plain[batch::HEADER_LEN..]).expect("to memory");
+            let mut sent = BytesMut::from(&encoder.finish().0[..]);
+            let length = (sent.len() - batch::LENGTH_END) as i32;
+            sent[8..batch::LENGTH_END].copy_from_slice(&length.to_be_bytes());
+            batch::write_crc(&mut sent);
+            assert_eq!(intake(&LogConfig::default()).accept(sent).err().map(|refused| refused.code), expected);
         }
     }
 

@@ -54,6 +54,13 @@ impl<'a> Decompressor<'a> {
     }
 }
 
+/// Returns true for an LZ4 frame whose blocks may refer to earlier ones. That is the default of the LZ4 library, but Java's reader
+/// refuses it.
+pub(super) fn has_dependent_blocks(codec: Compression, bytes: &[u8]) -> bool {
+    const INDEPENDENT: u8 = 0x20;
+    codec == Compression::Lz4 && matches!(bytes, [0x04, 0x22, 0x4d, 0x18, flags, ..] if *flags & INDEPENDENT == 0)
+}
+
 /// An LZ4 frame, which must have its end mark: the library takes the end of the input for it, but clients do not.
 struct Lz4Frame<'a>(Option<lz4::Decoder<&'a [u8]>>);
 
