@@ -228,7 +228,7 @@ def tiered(home: Path, program: Path) -> None:
 def drill(home: Path, program: Path) -> None:
     trash = {"coreline.topic.trash.ms": 3_600_000, "coreline.topic.trash.min.free.percent": 0}
     release, store = install_with_store(home, program, trash | {"coreline.backup.interval.ms": 2000})
-    config, server = "--config=/etc/coreline/server.properties", f"{SERVICE}:9092"
+    config, server = "/etc/coreline/server.properties", f"{SERVICE}:9092"
 
     def values_of(topic: str) -> list[str]:
         return sorted(run(program, "consume", topic, "--exit", "--bootstrap-server", server).split())
