@@ -27,6 +27,10 @@ class Load:
             thread.start()
         eventually("clients produce and consume", lambda: self._read or self._errors)
 
+    @property
+    def consumed(self) -> int:
+        return len(self._read)
+
     def _delivered(self, error: KafkaError | None, message: Message) -> None:
         self._slowest_s = max(self._slowest_s, message.latency() or 0)
         if error:
