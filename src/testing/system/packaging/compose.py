@@ -4,6 +4,7 @@ A container is the unpacked image as the root of processes, with the user, the m
 network of the test's namespace, in which the name of each service stands for 127.0.0.1.
 """
 
+import json
 import os
 import secrets
 import shlex
@@ -100,13 +101,24 @@ def ignores_children(node: Container) -> bool:
     return bool(int(status["SigIgn"], 16) >> (signal.SIGCHLD - 1) & 1)
 
 
+def in_sync_replicas(node: Container) -> set[int]:
+    (topic,) = json.loads(node.place.run("coreline", "topic", "describe", "orders", "--json"))
+    return {len(partition["isr"]) for partition in topic["partitions"]}
+
+
 def test_compose(archive: Path, home: Path) -> None:
     for number, (name, file) in enumerate(FILES.items()):
         project = home / str(number)
         project.mkdir()
         with up(archive, project, file) as kafka:
             kafka.place.run("coreline", "topic", "create", "orders")
-            kafka.place.run("coreline", "produce", "orders", input="first\n")
+            kafka.place.run("coreline", "produce", "orders", "--acks", "all", input="first\n")
+            until(f"{name}: the topic has its replicas", lambda: in_sync_replicas(kafka) == {file.get("replicas", 1)}, PATIENCE)
+            # A group needs an internal topic, whose replication factor the file may not have lowered.
+            check(
+                f"{name}: a group reads",
+                kafka.place.run("coreline", "consume", "orders", "--group", "readers", "--offset", "beginning", "-n", "1") == "first\n",
+            )
             topics = kafka.place.run("kafka-topics", *SERVER, "--list").split()
             check(name, set(file.get("topics", [])) <= set(topics) and file.get("warning", "") in kafka.log.read_text(), kafka.log.read_text())
             if "pinned" in file:

@@ -5,6 +5,7 @@
 #   warning     a text in the log of `kafka`
 #   pinned      whether the shard of `kafka` is pinned to a core
 #   reaps       whether the kernel removes the orphans that `kafka` inherits as process 1
+#   replicas    how many replicas of a new topic are in sync in the end (1)
 #   later       the file with which the project is started again: it must serve the records of the first
 small: &small
   KAFKA_CORELINE_CORES: 1
@@ -25,6 +26,31 @@ member: &member
   CLUSTER_ID: dHZhKWfTREWJEmGpctBP9Q
   KAFKA_CONTROLLER_QUORUM_VOTERS: 1@one:9191,2@two:9192,3@three:9193
 kafka: &kafka {environment: *usual}
+# Brokers of a cluster, whose files say nothing about replicas.
+broker: &broker
+  <<: [*small, *names]
+  CLUSTER_ID: dHZhKWfTREWJEmGpctBP9Q
+  KAFKA_PROCESS_ROLES: broker,controller
+  KAFKA_INTER_BROKER_LISTENER_NAME: PEERS
+first: &first
+  <<: *broker
+  KAFKA_NODE_ID: 1
+  KAFKA_LISTENERS: PLAINTEXT://:9092,PEERS://:9094,QUORUM://:9093
+  KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://localhost:9092,PEERS://kafka:9094
+second: &second
+  <<: *broker
+  KAFKA_NODE_ID: 2
+  KAFKA_LISTENERS: PLAINTEXT://:9192,PEERS://:9194,QUORUM://:9193
+  KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://localhost:9192,PEERS://two:9194
+third: &third
+  <<: *broker
+  KAFKA_NODE_ID: 3
+  KAFKA_LISTENERS: PLAINTEXT://:9292,PEERS://:9294,QUORUM://:9293
+  KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://localhost:9292,PEERS://three:9294
+voters:
+  - &one_voter {KAFKA_CONTROLLER_QUORUM_VOTERS: "1@kafka:9093"}
+  - &two_voters {KAFKA_CONTROLLER_QUORUM_VOTERS: "1@kafka:9093,2@two:9193"}
+  - &three_voters {KAFKA_CONTROLLER_QUORUM_VOTERS: "1@kafka:9093,2@two:9193,3@three:9293"}
 
 files:
   a health check with a shell:
@@ -153,3 +179,24 @@ files:
         environment: {<<: *member, KAFKA_NODE_ID: 3, KAFKA_PROCESS_ROLES: controller, KAFKA_LISTENERS: "QUORUM://:9193", KAFKA_METADATA_LOG_DIR: /var/lib/kafka/metadata}
         volumes: ["metadata:/var/lib/kafka"]
       kafka: {environment: {<<: *member, KAFKA_NODE_ID: 4, KAFKA_PROCESS_ROLES: broker}}
+  2 brokers, of which one is the controller:
+    services: &one_controller
+      kafka: {environment: {<<: [*first, *one_voter]}, volumes: ["first:/var/lib/kafka/data"]}
+      two:
+        environment: {<<: [*second, *one_voter], KAFKA_PROCESS_ROLES: broker, KAFKA_LISTENERS: "PLAINTEXT://:9192,PEERS://:9194"}
+        volumes: ["second:/var/lib/kafka/data"]
+    replicas: 2
+    later: {services: *one_controller}
+  2 brokers that are both controllers:
+    services: &two_controllers
+      kafka: {environment: {<<: [*first, *two_voters]}, volumes: ["first:/var/lib/kafka/data"]}
+      two: {environment: {<<: [*second, *two_voters]}, volumes: ["second:/var/lib/kafka/data"]}
+    replicas: 2
+    later: {services: *two_controllers}
+  3 brokers:
+    services: &three_controllers
+      kafka: {environment: {<<: [*first, *three_voters]}, volumes: ["first:/var/lib/kafka/data"]}
+      two: {environment: {<<: [*second, *three_voters]}, volumes: ["second:/var/lib/kafka/data"]}
+      three: {environment: {<<: [*third, *three_voters]}, volumes: ["third:/var/lib/kafka/data"]}
+    replicas: 3
+    later: {services: *three_controllers}
