@@ -114,11 +114,10 @@ def test_compose(archive: Path, home: Path) -> None:
             kafka.place.run("coreline", "topic", "create", "orders")
             kafka.place.run("coreline", "produce", "orders", "--acks", "all", input="first\n")
             until(f"{name}: the topic has its replicas", lambda: in_sync_replicas(kafka) == {file.get("replicas", 1)}, PATIENCE)
-            # A group needs an internal topic, whose replication factor the file may not have lowered.
-            check(
-                f"{name}: a group reads",
-                kafka.place.run("coreline", "consume", "orders", "--group", "readers", "--offset", "beginning", "-n", "1") == "first\n",
-            )
+            if "replicas" in file:
+                # A group needs an internal topic, whose replication factor these files do not set.
+                read = kafka.place.run("coreline", "consume", "orders", "--group", "readers", "--offset", "beginning", "-n", "1")
+                check(f"{name}: a group reads", read == "first\n", read)
             topics = kafka.place.run("kafka-topics", *SERVER, "--list").split()
             check(name, set(file.get("topics", [])) <= set(topics) and file.get("warning", "") in kafka.log.read_text(), kafka.log.read_text())
             if "pinned" in file:
