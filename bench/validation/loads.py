@@ -29,7 +29,7 @@ WORDS = "red blue green black cotton wool steel shirt jacket lamp chair cable ch
 
 
 def events() -> Iterator[bytes]:
-    """Yields JSON of about 400 bytes, the same in each run."""
+    """Yields JSON of about 370 bytes, the same in each run."""
     chance, time_ms = Random(0), 1_800_000_000_000
     while True:
         time_ms += chance.randrange(20)
