@@ -3,9 +3,6 @@
 //! A copied offset is stored with a mark, which any commit of a client removes. While all offsets of a group in a mirror's
 //! topics have the mark, the source owns the group, and they follow it in both directions. One offset without it makes this
 //! cluster the owner, until the group is deleted here.
-//!
-//! Each copy is committed again after 10 % of `offsets.retention.minutes`, so that it does not expire here. While the
-//! mirror cannot do that, the group's coordinator does.
 
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::{LinkState, MirroredTopic, TopicState};
@@ -134,7 +131,9 @@ impl Offsets {
             Owner::SourceIfKnown => wanted != here || can_mark,
             Owner::Here => false,
             // Otherwise a group that has moved to this cluster would be rewound whenever it has no members for a moment.
-            Owner::Unknown => wanted > here || wanted < here && before.is_some_and(|before| before != source),
+            Owner::Unknown if wanted < here => before.is_some_and(|before| before != source),
+            // Without the mark, an offset that equals the source's would expire.
+            Owner::Unknown => wanted > here || source == here && can_mark,
         };
         is_due.then_some(Step::Commit(wanted))
     }
@@ -185,6 +184,7 @@ mod tests {
             (Some(140), Some(130), Some((40, Unknown)), Some(Commit(100))),
             (Some(40), Some(40), Some((70, Unknown)), None),
             (Some(40), None, Some((70, Unknown)), None),
+            (Some(70), Some(70), Some((70, Unknown)), Some(Commit(70))),
             (Some(10), Some(40), Some((40, Unknown)), Some(Commit(10))),
             (None, Some(40), Some((40, Unknown)), Some(Delete)),
             (None, Some(40), Some((70, Unknown)), None),

@@ -1,5 +1,8 @@
 //! Offsets that a mirror copies from another cluster. Unlike OffsetCommit, this marks them as copies, can delete them, and
 //! changes nothing if a client has committed since the mirror looked.
+//!
+//! A copy never expires, because members and commits at the source may keep its original alive. Once its mirror is deleted, it
+//! becomes an ordinary offset whose retention begins then. So no outage of either cluster counts against it.
 
 use super::Record;
 use super::coordinator::{Context, Group, Groups};
@@ -7,24 +10,11 @@ use super::offsets::{GroupOffsets, commit_value, slot_for_commit};
 use super::records::{OffsetCommitValue, offset_commit_key};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The committed offsets of a group, each with whether it is marked as a copy.
 pub type HeldOffsets = BTreeMap<PartitionId, (i64, bool)>;
-
-/// A copy is committed again after one in so many parts of `offsets.retention.minutes`.
-const RENEWALS: i64 = 10;
-
-/// What a group has committed.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Held {
-    /// Its offsets.
-    pub offsets: HeldOffsets,
-    /// The copies that are due to be committed again. Members and repeated commits keep an offset at the source from expiring,
-    /// but its copy has neither.
-    pub aging: BTreeSet<PartitionId>,
-}
 
 /// For some partitions: a new offset with its metadata, which stays as it is if there is none; or `None` to delete the offset.
 pub type Changes = Vec<(PartitionId, Option<(i64, Option<String>)>)>;
@@ -38,26 +28,25 @@ pub struct CopyOffsets {
     pub expected: HeldOffsets,
     /// Empty to only read.
     pub changes: Changes,
-    /// Whether the feature level allows the mark.
+    /// Whether the new offsets are marked as copies.
     pub marks: bool,
 }
 
-fn held(cx: &Context<'_>, groups: &Groups, group: &str) -> Held {
-    let (mut held, due_ms) = (Held::default(), due_ms(cx));
+fn held(cx: &Context<'_>, groups: &Groups, group: &str) -> HeldOffsets {
+    let mut held = HeldOffsets::new();
     for (name, partitions) in groups.get(group).into_iter().flat_map(|slot| slot.offsets.iter()) {
         let Some(topic) = cx.topics.id_of(name) else { continue };
         let current = partitions.iter().filter(|(_, value)| super::offsets::belongs_to(value, topic));
         for (index, value) in current.filter(|(_, value)| value.offset >= 0) {
             let id = PartitionId { topic, index: PartitionIndex(*index) };
-            held.offsets.insert(id, (value.offset, value.is_copy));
-            held.aging.extend((value.is_copy && value.commit_timestamp_ms <= due_ms).then_some(id));
+            held.insert(id, (value.offset, value.is_copy));
         }
     }
     held
 }
 
 /// Returns the offsets that the group had before. Fails with `NON_EMPTY_GROUP` if the group is in use here.
-pub(super) fn copy(cx: &mut Context<'_>, groups: &mut Groups, request: &CopyOffsets) -> Result<Held, ErrorCode> {
+pub(super) fn copy(cx: &mut Context<'_>, groups: &mut Groups, request: &CopyOffsets) -> Result<HeldOffsets, ErrorCode> {
     let CopyOffsets { group, expected, changes, marks } = request;
     let held = held(cx, groups, group);
     if changes.is_empty() {
@@ -66,7 +55,7 @@ pub(super) fn copy(cx: &mut Context<'_>, groups: &mut Groups, request: &CopyOffs
     let is_in_use = groups.get(group).is_some_and(|slot| {
         matches!(slot.group, Group::Share(_)) || !slot.group.is_empty() || !slot.offsets.pending.is_empty()
     });
-    if is_in_use || held.offsets != *expected {
+    if is_in_use || held != *expected {
         return Err(ErrorCode::NonEmptyGroup);
     }
     // To look up a topic takes time in proportion to its partitions.
@@ -106,36 +95,21 @@ pub(super) fn copy(cx: &mut Context<'_>, groups: &mut Groups, request: &CopyOffs
     Ok(held)
 }
 
-/// Copies from this time or before are due to be committed again.
-fn due_ms(cx: &Context<'_>) -> i64 {
-    cx.now.wall_ms.saturating_sub(cx.config.offsets_retention_ms / RENEWALS)
-}
-
-/// The retention of a copy. It includes the age that a copy may have at the promotion, because the time of that is forgotten
-/// when the mirror is deleted.
-pub(super) fn retention_ms(cx: &Context<'_>) -> i64 {
-    let age_ms =
-        (cx.config.offsets_retention_ms / RENEWALS).saturating_add(cx.config.offsets_retention_check_interval_ms);
-    cx.config.offsets_retention_ms.saturating_add(age_ms)
-}
-
-/// Commits the copies again that their mirror has not renewed, for example because it is paused, up to the time of the
-/// promotion. Writes at most `budget` records. Returns true if none are left.
-pub(super) fn renew(cx: &mut Context<'_>, group: &str, offsets: &mut GroupOffsets, budget: &mut usize) -> bool {
-    let due_ms = due_ms(cx);
+/// Commits the copies again whose topics belong to no mirror any more, without the mark. Writes at most `budget` records. Returns
+/// true if none are left.
+pub(super) fn release(cx: &mut Context<'_>, group: &str, offsets: &mut GroupOffsets, budget: &mut usize) -> bool {
     for (topic, partitions) in &mut offsets.topics {
-        let aging = partitions.iter_mut().filter(|(_, value)| value.is_copy && value.commit_timestamp_ms <= due_ms);
-        for (index, value) in aging {
-            let Some(until_ms) = cx.topics.mirrored_until(value.topic_id) else { continue };
-            // The record would supersede a pending offset. Nothing expires while there is one.
-            if value.commit_timestamp_ms >= until_ms || offsets.pending.has(topic, *index) {
+        for (index, value) in partitions.iter_mut().filter(|(_, value)| value.is_copy) {
+            // The record would supersede a pending offset.
+            if cx.topics.has_mirror(value.topic_id) || offsets.pending.has(topic, *index) {
                 continue;
             }
             if *budget == 0 {
                 return false;
             }
             *budget -= 1;
-            value.commit_timestamp_ms = cx.now.wall_ms.min(until_ms);
+            value.is_copy = false;
+            value.commit_timestamp_ms = cx.now.wall_ms;
             let key = offset_commit_key(group, topic, *index);
             cx.effects.divide();
             cx.effects.records.push(Record { key, value: Some(value.encode()) });

@@ -145,7 +145,7 @@ pub enum Response {
     TxnOffsetCommit(codec::TxnOffsetCommitResponse),
     OffsetFetch(codec::offset_fetch_response::OffsetFetchResponseGroup),
     OffsetDelete(codec::OffsetDeleteResponse),
-    CopyOffsets(Result<copied_offsets::Held, coreline_formats::error_code::ErrorCode>),
+    CopyOffsets(Result<copied_offsets::HeldOffsets, coreline_formats::error_code::ErrorCode>),
     DescribeGroup(codec::describe_groups_response::DescribedGroup),
     DeleteGroup(codec::delete_groups_response::DeletableGroupResult),
     ListGroups(ListPart<codec::list_groups_response::ListedGroup>),
@@ -254,9 +254,9 @@ pub trait Topics {
     fn has_renamed(&self) -> bool {
         false
     }
-    /// When a mirror's topic was promoted, in wall-clock milliseconds; `i64::MAX` before that. `None` if it belongs to no mirror.
-    fn mirrored_until(&self, _id: TopicId) -> Option<i64> {
-        None
+    /// True if a topic belongs to a mirror. A promoted one does, until its mirror is deleted.
+    fn has_mirror(&self, _id: TopicId) -> bool {
+        false
     }
     /// True while a restore sets the positions of groups in a topic. No member can have read it yet, so a tool may set them even
     /// in groups with members. These wait for that, or they would apply `auto.offset.reset`.

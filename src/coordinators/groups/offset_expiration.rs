@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Maximum number of tombstones and renewed copies in one step. Other requests run in between.
+/// Maximum number of tombstones and released copies in one step. Other requests run in between.
 const TOMBSTONES_MAX: usize = 4000;
 
 /// The names and ids of deleted topics. All coordinators of a shard share one index of them: building one for each would hold
@@ -164,7 +164,7 @@ fn sweep_group(cx: &mut Context<'_>, id: &str, slot: &mut Slot, sweep: &Sweep, b
             deleted.ids.contains(&value.topic_id) || value.topic_id.0.is_nil() && deleted.by_name.contains_key(topic)
         }),
         Sweep::Expired => {
-            if !copied_offsets::renew(cx, id, offsets, budget) {
+            if !copied_offsets::release(cx, id, offsets, budget) {
                 return false;
             }
             let from_ms = match &*group {
@@ -174,11 +174,13 @@ fn sweep_group(cx: &mut Context<'_>, id: &str, slot: &mut Slot, sweep: &Sweep, b
                 Group::Share(_) => None,
             };
             let Some(from_ms) = from_ms else { return true };
-            let (topics, of_copies_ms) = (cx.topics, copied_offsets::retention_ms(cx));
+            let topics = cx.topics;
             let is_in_trash = |topic: &str| id_of_hidden(topic).is_some_and(|id| topics.renamed(id).is_some());
             offsets.expire(id, cx.effects, budget, |topic, value| {
-                let retention_ms = if value.is_copy { of_copies_ms } else { retention_ms };
-                is_expired(value, from_ms, now_ms, retention_ms) && !group.is_subscribed(topic) && !is_in_trash(topic)
+                !value.is_copy
+                    && is_expired(value, from_ms, now_ms, retention_ms)
+                    && !group.is_subscribed(topic)
+                    && !is_in_trash(topic)
             })
         }
     }

@@ -37,8 +37,8 @@ impl Topics for SeenTopics<'_> {
         self.topics.has_renamed()
     }
 
-    fn mirrored_until(&self, id: TopicId) -> Option<i64> {
-        self.topics.mirrored_until(id)
+    fn has_mirror(&self, id: TopicId) -> bool {
+        self.topics.has_mirror(id)
     }
 
     fn awaits_positions(&self, id: TopicId) -> bool {

@@ -84,16 +84,14 @@ impl<H: MirrorHost> Mirrors<H> {
             return Ok(owned_here);
         }
         let marks = !group.is_share;
-        let sides =
-            Sides { here: &here, there: &found.offsets, before: &before, aging: &local.aging, has_moved, marks };
+        let sides = Sides { here: &here, there: &found.offsets, before: &before, has_moved, marks };
         let plan = Plan::new(&image, pass, group, &sides);
         let gone = self.confirm(pass, found.coordinator, &plan).await?;
-        let Plan { mut changes, renewed, mut seen, leaderless, is_stale, .. } = plan;
+        let Plan { mut changes, mut seen, leaderless, is_stale, .. } = plan;
         let failure =
             leaderless.filter(|_| pass.is_final).map(|id| format!("{} has no leader", image.partition_name(id)).into());
         changes.retain(|(id, _)| !gone.contains(&id.topic));
-        let only_renews = changes.iter().all(|(id, _)| renewed.contains(id));
-        if !changes.is_empty() && !self.change_local(group, local, changes, marks).await? && !only_renews {
+        if !changes.is_empty() && !self.change_local(group, local, changes, marks).await? {
             // What was seen before stays, so that the change is made once the members have left.
             return failure.map_or(Ok(Some(Remark::InUseHere)), Err);
         }
@@ -187,7 +185,7 @@ impl<H: MirrorHost> Mirrors<H> {
             Err(why) => return Err(why),
         }
         without_id.retain(|topic| pass.unconfirmed.contains(topic));
-        let changed = plan.changes.iter().map(|(id, _)| *id).filter(|id| !plan.renewed.contains(id));
+        let changed = plan.changes.iter().map(|(id, _)| *id);
         let late = self.await_comparison(pass, changed.filter(|id| without_id.contains(&id.topic)).collect()).await;
         if let Some(id) = late.first().filter(|_| pass.is_final) {
             return Err(format!("{} has not been compared with the source yet", self.host.image().partition_name(*id)));

@@ -133,8 +133,6 @@ pub(super) struct Sides<'a> {
     pub(super) there: &'a There,
     /// Those at the source when this broker last saw them.
     pub(super) before: &'a Offsets,
-    /// The copies that must be committed again, so that they do not expire.
-    pub(super) aging: &'a BTreeSet<PartitionId>,
     /// True if an earlier promotion has moved the group.
     pub(super) has_moved: bool,
     /// True if a commit marks an offset as a copy.
@@ -145,8 +143,6 @@ pub(super) struct Sides<'a> {
 #[derive(Default)]
 pub(super) struct Plan {
     pub(super) changes: Changes,
-    /// The changes that only keep a copy from expiring.
-    pub(super) renewed: BTreeSet<PartitionId>,
     /// The offsets at the source, for the next pass.
     pub(super) seen: Offsets,
     /// The topics in which an offset moves back, or that no fetcher watches any more. They must still be the same at the source.
@@ -185,19 +181,19 @@ impl Plan {
             }
             let is_own = pass.is_own_input(group, id.topic);
             plan.seen.extend(source.filter(|_| !is_own).map(|source| (id, source)));
-            let offset = match ((rules::Offsets { source, before, here, end }).step(sides.marks), here) {
-                (Some(Step::Commit(offset)), _) => Some(offset),
-                (Some(Step::Delete), _) => None,
-                (None, Some((offset, Owner::Source))) if sides.aging.contains(&id) => {
-                    plan.renewed.insert(id);
-                    Some(offset)
-                }
-                (None, _) => continue,
+            // An offset in a topic of this cluster needs no mark.
+            if is_own && source == here.map(|(here, _)| here) {
+                continue;
+            }
+            let offset = match (rules::Offsets { source, before, here, end }).step(sides.marks) {
+                Some(Step::Commit(offset)) => Some(offset),
+                Some(Step::Delete) => None,
+                None => continue,
             };
             plan.changes.push((id, offset.map(|offset| (offset, metadata))));
             if !is_own && (is_last || offset < here.map(|(here, _)| here)) {
                 plan.lowered.insert(id.topic);
-            } else if !is_own && !plan.renewed.contains(&id) && pass.unconfirmed.contains(&id.topic) {
+            } else if !is_own && pass.unconfirmed.contains(&id.topic) {
                 plan.doubtful.insert(id.topic);
             }
         }

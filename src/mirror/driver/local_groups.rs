@@ -5,14 +5,13 @@ use super::Mirrors;
 use super::offsets_state::Group;
 use crate::host::MirrorHost;
 use coreline_coordinators::coordinator::ListPart;
-use coreline_coordinators::groups::copied_offsets::{Changes, CopyOffsets, Held, HeldOffsets};
+use coreline_coordinators::groups::copied_offsets::{Changes, CopyOffsets, HeldOffsets};
 use coreline_coordinators::groups::{Client, Request, Response};
 use coreline_coordinators::share_state::progress::ProgressRequest;
 use coreline_coordinators::share_state::snapshot::Snapshot;
 use coreline_formats::error_code::{CommandError, ErrorCode};
-use coreline_formats::ids::{PartitionId, TopicId};
+use coreline_formats::ids::TopicId;
 use kafka_protocol::messages::ListGroupsRequest;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// What this cluster has of a group.
@@ -20,8 +19,6 @@ use std::sync::Arc;
 pub(super) struct Local {
     /// Each with whether it is marked as a copy, which those of a share group never are.
     pub(super) offsets: HeldOffsets,
-    /// The copies that must be committed again, so that they do not expire.
-    pub(super) aging: BTreeSet<PartitionId>,
     /// True for a share group that a member has ever joined.
     pub(super) has_had_members: bool,
 }
@@ -65,10 +62,10 @@ impl<H: MirrorHost> Mirrors<H> {
         let read = async {
             if !group.is_share {
                 let request = Request::CopyOffsets(CopyOffsets { group: id(), ..CopyOffsets::default() });
-                let Response::CopyOffsets(Ok(Held { offsets, aging })) = self.coordinator(group, request).await? else {
+                let Response::CopyOffsets(Ok(offsets)) = self.coordinator(group, request).await? else {
                     unreachable!("expected the offsets of a group")
                 };
-                return Ok(Local { offsets, aging, has_had_members: false });
+                return Ok(Local { offsets, has_had_members: false });
             }
             let list = Request::ShareProgress { group: id(), request: ProgressRequest::List };
             let listed = self.coordinator(group, list).await?;
@@ -81,7 +78,6 @@ impl<H: MirrorHost> Mirrors<H> {
             // The epoch of a new group is 1, and only members raise it.
             Ok(Local {
                 offsets: starts.map(|(id, start)| (id, (start, false))).collect(),
-                aging: BTreeSet::new(),
                 has_had_members: status.epoch > 1,
             })
         };

@@ -1,7 +1,6 @@
 //! The topics of the cluster as the state machine of groups sees them.
 
 use coreline_cluster::controller::image::TopicChange;
-use coreline_cluster::controller::mirrors::TopicState;
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_coordinators::groups::{Topic, Topics};
 use coreline_formats::ids::{BrokerId, TopicId};
@@ -125,9 +124,8 @@ impl Topics for TopicsView {
         self.image.has_former_names()
     }
 
-    fn mirrored_until(&self, id: TopicId) -> Option<i64> {
-        let topic = self.image.mirrors.topic(id)?;
-        Some(if topic.state == TopicState::Promoted { topic.promoted_ms } else { i64::MAX })
+    fn has_mirror(&self, id: TopicId) -> bool {
+        self.image.mirrors.topic(id).is_some()
     }
 
     fn awaits_positions(&self, id: TopicId) -> bool {

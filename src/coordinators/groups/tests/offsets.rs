@@ -336,21 +336,6 @@ fn a_jump_of_the_wall_clock_expires_neither_sessions_nor_offsets_of_members() {
 }
 
 #[test]
-fn a_copy_is_due_to_be_committed_again_long_before_it_expires() {
-    let mut world = World::new();
-    let id = PartitionId { topic: SomeTopics.id_of("t").expect("it exists"), index: PartitionIndex(0) };
-    let mut expected = HeldOffsets::new();
-    for (age_ms, is_due) in [(0, false), (WEEK / 5, true), (WEEK / 20, false)] {
-        world.pass(age_ms);
-        let changes = vec![(id, Some((5, None)))];
-        let request = CopyOffsets { group: GROUP.into(), expected, changes, marks: true };
-        let Response::CopyOffsets(Ok(held)) = world.other(0, Request::CopyOffsets(request)) else { panic!("refused") };
-        assert_eq!(held.aging.contains(&id), is_due, "{age_ms}");
-        expected = HeldOffsets::from([(id, (5, true))]);
-    }
-}
-
-#[test]
 fn a_copy_is_marked_until_a_client_commits_and_never_overwrites_an_unseen_commit() {
     let mut world = World::new();
     let id = PartitionId { topic: SomeTopics.id_of("t").expect("it exists"), index: PartitionIndex(0) };
@@ -359,7 +344,7 @@ fn a_copy_is_marked_until_a_client_commits_and_never_overwrites_an_unseen_commit
         let changes = Vec::from_iter(change.map(|offset| (id, offset.map(|offset| (offset, None)))));
         match world.other(0, Request::CopyOffsets(CopyOffsets { group: GROUP.into(), expected, changes, marks: true }))
         {
-            Response::CopyOffsets(result) => result.map(|held| held.offsets).map_err(|code| code.code()),
+            Response::CopyOffsets(result) => result.map_err(|code| code.code()),
             other => panic!("{other:?}"),
         }
     };
@@ -377,7 +362,7 @@ fn a_copy_is_marked_until_a_client_commits_and_never_overwrites_an_unseen_commit
 
 /// [`SomeTopics`], after something has happened to `t`.
 enum Changed {
-    MirroredUntil(i64),
+    Mirrored,
     Renamed(Arc<str>),
 }
 
@@ -398,8 +383,8 @@ impl Topics for Changed {
         matches!(self, Self::Renamed(_))
     }
 
-    fn mirrored_until(&self, _: TopicId) -> Option<i64> {
-        if let Self::MirroredUntil(until_ms) = self { Some(*until_ms) } else { None }
+    fn has_mirror(&self, _: TopicId) -> bool {
+        matches!(self, Self::Mirrored)
     }
 
     fn names(&self) -> Vec<Arc<str>> {
@@ -414,7 +399,7 @@ impl Topics for Changed {
 /// A mirror has copied offset 5 of partition 0, and was then paused.
 fn paused_mirror() -> World {
     let mut world = World::new();
-    world.topics = Box::new(Changed::MirroredUntil(i64::MAX));
+    world.topics = Box::new(Changed::Mirrored);
     let id = PartitionId { topic: SomeTopics.id_of("t").expect("it exists"), index: PartitionIndex(0) };
     let changes = vec![(id, Some((5, None)))];
     let request = CopyOffsets { group: GROUP.into(), expected: HeldOffsets::new(), changes, marks: true };
@@ -423,32 +408,31 @@ fn paused_mirror() -> World {
 }
 
 #[test]
-fn a_copy_outlasts_a_paused_mirror_and_is_kept_for_a_week_after_the_promotion() {
-    for (down_ms, is_deleted) in [(0, false), (0, true), (2 * WEEK, false)] {
+fn the_retention_of_a_copy_begins_when_its_mirror_is_deleted() {
+    for down_ms in [0, 2 * WEEK] {
         let mut world = paused_mirror();
         world.commit(8, commit("", -1, &[("t", 1, 6)]));
         world.pass(4 * WEEK);
         assert_eq!(world.offsets(), [offset("t", 0, 5)], "a client's offset expires");
-        assert!(world.log.len() < 50, "10 renewals a week: {}", world.log.len());
         world.now.wall_ms += down_ms;
         world.crash();
-        world.topics =
-            if is_deleted { Box::new(SomeTopics) } else { Box::new(Changed::MirroredUntil(world.now.wall_ms)) };
+        world.topics = Box::new(SomeTopics);
         world.pass(WEEK / 2);
         world.crash();
         world.pass(WEEK / 2 - MINUTE);
-        assert_eq!(world.offsets(), [offset("t", 0, 5)], "{down_ms} {is_deleted}");
-        world.pass(WEEK / 10 + 2 * CHECK + MINUTE);
-        assert!(world.list(&[], &[]).is_empty(), "{down_ms} {is_deleted}");
+        assert_eq!(world.offsets(), [offset("t", 0, 5)], "{down_ms}");
+        world.pass(3 * CHECK + MINUTE);
+        assert!(world.list(&[], &[]).is_empty(), "{down_ms}");
     }
 }
 
 #[test]
-fn no_renewal_of_a_copy_supersedes_a_pending_offset() {
+fn the_release_of_a_copy_supersedes_no_pending_offset() {
     let mut world = paused_mirror();
     let record = &world.log[0];
     let replayed = world.coordinator.replay_in_transaction(ProducerId(1), &record.key, record.value.as_deref());
     replayed.expect("our own record");
+    world.topics = Box::new(SomeTopics);
     world.pass(2 * WEEK);
     assert_eq!(world.log.len(), 1);
 }
