@@ -59,7 +59,7 @@ pub(crate) enum Owner {
     /// It is marked as a copy.
     Source,
     /// It follows the source, but may never have been there: a reversal has handed it over, or it is the start offset of a
-    /// share group, which has no mark.
+    /// share group that has no mark.
     SourceIfKnown,
     /// A client of this cluster has committed it.
     Here,
@@ -82,8 +82,14 @@ impl Owner {
     }
 
     /// Returns the owner of a start offset of a share group. Before a reversal, its members were rightly here.
-    pub(crate) fn of_start(topic: &MirroredTopic, has_had_members: bool) -> Self {
-        if has_had_members && topic.rewinds.is_empty() { Self::Here } else { Self::SourceIfKnown }
+    pub(crate) fn of_start(topic: &MirroredTopic, has_had_members: bool, is_copy: bool) -> Self {
+        if has_had_members && topic.rewinds.is_empty() {
+            Self::Here
+        } else if is_copy {
+            Self::Source
+        } else {
+            Self::SourceIfKnown
+        }
     }
 }
 
@@ -110,8 +116,8 @@ pub(crate) enum Step {
 }
 
 impl Offsets {
-    /// Returns the change that is due. With `can_mark`, a commit marks the offset as a copy.
-    pub(crate) fn step(self, can_mark: bool) -> Option<Step> {
+    /// Returns the change that is due. A commit marks the offset as a copy.
+    pub(crate) fn step(self) -> Option<Step> {
         let Self { source, before, here, end } = self;
         assert!(end >= 0 && source.is_none_or(|source| source >= 0), "{self:?}");
         let Some((here, owner)) = here else { return Some(Step::Commit(source?.min(end))) };
@@ -128,12 +134,12 @@ impl Offsets {
         let wanted = source.min(end.max(here));
         let is_due = match owner {
             Owner::Source => wanted != here,
-            Owner::SourceIfKnown => wanted != here || can_mark,
+            Owner::SourceIfKnown => true,
             Owner::Here => false,
             // Otherwise a group that has moved to this cluster would be rewound whenever it has no members for a moment.
             Owner::Unknown if wanted < here => before.is_some_and(|before| before != source),
             // Without the mark, an offset that equals the source's would expire.
-            Owner::Unknown => wanted > here || source == here && can_mark,
+            Owner::Unknown => wanted > here || source == here,
         };
         is_due.then_some(Step::Commit(wanted))
     }
@@ -191,7 +197,7 @@ mod tests {
         ];
         for (source, before, here, expected) in table {
             let offsets = Offsets { source, before, here, end: 100 };
-            assert_eq!(offsets.step(true), expected, "{offsets:?}");
+            assert_eq!(offsets.step(), expected, "{offsets:?}");
         }
     }
 
@@ -207,8 +213,8 @@ mod tests {
         let owners = cases.map(|(topic, offset, is_copy)| Owner::of_committed(topic, 0, offset, is_copy));
         assert_eq!(owners, [Unknown, Here, SourceIfKnown, Source]);
         let created = MirroredTopic::default();
-        let owners =
-            [(&created, false), (&created, true), (&new, true)].map(|(t, was_used)| Owner::of_start(t, was_used));
-        assert_eq!(owners, [SourceIfKnown, Here, SourceIfKnown]);
+        let cases = [(&created, false, false), (&created, false, true), (&created, true, true), (&new, true, false)];
+        let owners = cases.map(|(topic, was_used, is_copy)| Owner::of_start(topic, was_used, is_copy));
+        assert_eq!(owners, [SourceIfKnown, Source, Here, SourceIfKnown]);
     }
 }

@@ -122,7 +122,7 @@ impl Coordinator {
             }
             Request::ChangeShareTopics { group, .. }
             | Request::ShareProgress { group, request: ProgressRequest::List } => is_large(group),
-            Request::ShareProgress { request: ProgressRequest::Reset(starts), .. } => are_many([starts.len()]),
+            Request::ShareProgress { request: ProgressRequest::Reset { starts, .. }, .. } => are_many([starts.len()]),
             Request::ShareProgress { .. }
             | Request::FindShareGroup { .. }
             | Request::StreamsGroupDescribe(_)

@@ -15,6 +15,8 @@
 //! key    type int16 = 10000, group string, topic uuid, partition int32
 //! value  version int16 = 0, leader epoch int32, owner epoch int64, sequence int64, snapshot (absent before the first write)
 //! ```
+//!
+//! The sequence -1 marks a start offset that a mirror has copied. A claim or a reset sets it to 0, in every release.
 
 use super::snapshot::Snapshot;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -25,6 +27,8 @@ use std::collections::BTreeMap;
 
 /// The type of the records. Kafka counts its own from 0, and skips those that it does not know.
 pub(crate) const RECORD_TYPE: i16 = 10_000;
+/// The [sequence](Stored::sequence) of a copy, which has no owner.
+const COPIED: i64 = -1;
 
 /// A request about the share-partitions of one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,7 +52,12 @@ pub enum ProgressRequest {
         snapshot: Bytes,
     },
     /// Sets start offsets, and ends the ownership of these share-partitions. The group must be empty.
-    Reset(Vec<(PartitionId, i64)>),
+    Reset {
+        /// The start offsets.
+        starts: Vec<(PartitionId, i64)>,
+        /// True if they are [marked as copies](Stored::is_copy).
+        are_copies: bool,
+    },
     /// Asks for all share-partitions.
     List,
 }
@@ -67,6 +76,11 @@ pub struct Stored {
 }
 
 impl Stored {
+    /// Returns true if a mirror has set the start offset, and nothing has claimed or reset the share-partition since.
+    pub const fn is_copy(&self) -> bool {
+        self.sequence == COPIED
+    }
+
     /// Returns the value of its record.
     pub fn encode(&self) -> Bytes {
         let mut buf = BytesMut::with_capacity(22 + self.snapshot.len());
@@ -216,13 +230,16 @@ impl GroupProgress {
                 records.push((partition, value));
                 Ok(Vec::new())
             }
-            ProgressRequest::Reset(_) if !around.is_empty => {
+            ProgressRequest::Reset { .. } if !around.is_empty => {
                 Err(CommandError::new(ErrorCode::NonEmptyGroup, "The group is not empty."))
             }
-            ProgressRequest::Reset(offsets) => {
-                for (partition, offset) in offsets.into_iter().filter(|(id, _)| (around.exists)(*id)) {
+            ProgressRequest::Reset { starts, are_copies } => {
+                for (partition, offset) in starts.into_iter().filter(|(id, _)| (around.exists)(*id)) {
                     let stored = self.0.entry(partition).or_default();
                     stored.next_owner(around.wall_ms);
+                    if are_copies {
+                        stored.sequence = COPIED;
+                    }
                     // The letters stay in their topic, and must not be redriven once more.
                     let redriven = Snapshot::decode(&stored.snapshot).unwrap_or_default().redriven;
                     let snapshot = Snapshot { redriven, ..Snapshot::at(offset) };
@@ -276,10 +293,20 @@ mod tests {
     }
 
     #[test]
+    fn a_copy_is_marked_until_a_claim_or_a_reset() {
+        let reset = |are_copies| ProgressRequest::Reset { starts: vec![(PartitionId::default(), 7)], are_copies };
+        let progress = &mut GroupProgress::default();
+        for (request, is_copy) in [(reset(true), true), (claim(0), false), (reset(true), true), (reset(false), false)] {
+            assert!(ask(progress, true, request).is_ok());
+            assert_eq!(ask(progress, true, ProgressRequest::List).map(|stored| stored.is_copy()), Ok(is_copy));
+        }
+    }
+
+    #[test]
     fn a_reset_needs_an_empty_group_and_fences_the_owner() {
         let progress = &mut GroupProgress::default();
         let owner = ask(progress, false, claim(0)).expect("is free");
-        let reset = || ProgressRequest::Reset(vec![(PartitionId::default(), 7)]);
+        let reset = || ProgressRequest::Reset { starts: vec![(PartitionId::default(), 7)], are_copies: false };
         assert_eq!(ask(progress, false, reset()), Err(ErrorCode::NonEmptyGroup));
         assert!(ask(progress, true, reset()).is_ok());
         assert_eq!(ask(progress, false, write(&owner, 1, 7)), Err(ErrorCode::FencedStateEpoch));

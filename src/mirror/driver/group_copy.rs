@@ -83,15 +83,14 @@ impl<H: MirrorHost> Mirrors<H> {
         if pass.only.is_some_and(|only| only.is_dry_run) || is_owned_here && found.offsets.is_empty() {
             return Ok(owned_here);
         }
-        let marks = !group.is_share;
-        let sides = Sides { here: &here, there: &found.offsets, before: &before, has_moved, marks };
+        let sides = Sides { here: &here, there: &found.offsets, before: &before, has_moved };
         let plan = Plan::new(&image, pass, group, &sides);
         let gone = self.confirm(pass, found.coordinator, &plan).await?;
         let Plan { mut changes, mut seen, leaderless, is_stale, .. } = plan;
         let failure =
             leaderless.filter(|_| pass.is_final).map(|id| format!("{} has no leader", image.partition_name(id)).into());
         changes.retain(|(id, _)| !gone.contains(&id.topic));
-        if !changes.is_empty() && !self.change_local(group, local, changes, marks).await? {
+        if !changes.is_empty() && !self.change_local(group, local, changes, true).await? {
             // What was seen before stays, so that the change is made once the members have left.
             return failure.map_or(Ok(Some(Remark::InUseHere)), Err);
         }

@@ -196,7 +196,7 @@ impl<H: MirrorHost> Mirrors<H> {
         let states = States::new(&image, &link)?;
         let has_moved = |group: &Group| states.of(&Item::Group(group.id.to_string()), Finding::Nothing) == State::Moved;
         let is_named = |group: &Group| only.is_some_and(|only| only.groups.contains(&*group.id));
-        // A reset of a share group leaves no mark, so after the promotion its start offsets may be the operator's.
+        // A start offset without a mark follows the source, too, but after the promotion it may be the operator's.
         groups.retain(|group| selection.has_group(&group.id) && !(group.is_share && link.state == LinkState::Promoted));
         for group in groups.extract_if(.., |group| has_moved(group) && !is_named(group)) {
             if only.is_none()

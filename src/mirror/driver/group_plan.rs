@@ -100,7 +100,7 @@ pub(super) fn with_owners<H: MirrorHost>(
         }
         let topic = pass.following(image, group, id.topic)?;
         let owner = match group.is_share {
-            true => Owner::of_start(topic, local.has_had_members),
+            true => Owner::of_start(topic, local.has_had_members, *is_copy),
             // The copy has marked it, also in a reversed topic, so a client has committed it since.
             false if topic.marks_copies && !is_copy && copied.contains_key(id) => Owner::Here,
             false => Owner::of_committed(topic, id.index.0, *offset, *is_copy),
@@ -135,8 +135,6 @@ pub(super) struct Sides<'a> {
     pub(super) before: &'a Offsets,
     /// True if an earlier promotion has moved the group.
     pub(super) has_moved: bool,
-    /// True if a commit marks an offset as a copy.
-    pub(super) marks: bool,
 }
 
 /// The changes that are due for one group, and what the source must confirm first.
@@ -185,7 +183,7 @@ impl Plan {
             if is_own && source == here.map(|(here, _)| here) {
                 continue;
             }
-            let offset = match (rules::Offsets { source, before, here, end }).step(sides.marks) {
+            let offset = match (rules::Offsets { source, before, here, end }).step() {
                 Some(Step::Commit(offset)) => Some(offset),
                 Some(Step::Delete) => None,
                 None => continue,

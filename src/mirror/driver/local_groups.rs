@@ -11,13 +11,14 @@ use coreline_coordinators::share_state::progress::ProgressRequest;
 use coreline_coordinators::share_state::snapshot::Snapshot;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::TopicId;
-use kafka_protocol::messages::ListGroupsRequest;
+use coreline_formats::protocol::codec::text;
+use kafka_protocol::messages::{GroupId, ListGroupsRequest};
 use std::sync::Arc;
 
 /// What this cluster has of a group.
 #[derive(Debug, Default)]
 pub(super) struct Local {
-    /// Each with whether it is marked as a copy, which those of a share group never are.
+    /// Each with whether it is marked as a copy.
     pub(super) offsets: HeldOffsets,
     /// True for a share group that a member has ever joined.
     pub(super) has_had_members: bool,
@@ -53,6 +54,7 @@ impl<H: MirrorHost> Mirrors<H> {
             | Response::FindShareGroup(Err(CommandError { code, .. }))
             | Response::ChangeShareTopics(Err(CommandError { code, .. }))
             | Response::ShareProgress(Err(CommandError { code, .. })) => Err(code),
+            Response::DeleteGroup(result) if result.error_code != 0 => Err(ErrorCode::from(result.error_code)),
             response => Ok(response),
         }
     }
@@ -73,13 +75,11 @@ impl<H: MirrorHost> Mirrors<H> {
             let (Response::ShareProgress(Ok(states)), Response::FindShareGroup(Ok(status))) = (listed, found) else {
                 unreachable!("expected the state of a share group")
             };
-            let starts =
-                states.iter().filter_map(|(id, state)| Some((*id, Snapshot::decode(&state.snapshot).ok()?.start())));
+            let held = states.iter().filter_map(|(id, state)| {
+                Some((*id, (Snapshot::decode(&state.snapshot).ok()?.start(), state.is_copy())))
+            });
             // The epoch of a new group is 1, and only members raise it.
-            Ok(Local {
-                offsets: starts.map(|(id, start)| (id, (start, false))).collect(),
-                has_had_members: status.epoch > 1,
-            })
+            Ok(Local { offsets: held.collect(), has_had_members: status.epoch > 1 })
         };
         match read.await {
             Err(ErrorCode::GroupIdNotFound) => Ok(Local::default()),
@@ -102,13 +102,17 @@ impl<H: MirrorHost> Mirrors<H> {
                 let request = CopyOffsets { group: id(), expected: known.offsets, changes, marks };
                 return self.coordinator(group, Request::CopyOffsets(request)).await;
             }
+            // A share group never expires, and would keep its id from a group of another type.
+            if changes.len() == known.offsets.len() && changes.iter().all(|(_, start)| start.is_none()) {
+                return self.coordinator(group, Request::DeleteGroup(GroupId(text(&group.id)))).await;
+            }
             let mut add: Vec<TopicId> = changes.iter().map(|(id, _)| id.topic).collect();
             add.dedup();
             self.coordinator(group, Request::FindShareGroup { group: id(), create: true }).await?;
             self.coordinator(group, Request::ChangeShareTopics { group: id(), add, remove: Vec::new() }).await?;
             let starts = changes.into_iter().map(|(id, start)| (id, start.map_or(-1, |(start, _)| start))).collect();
-            self.coordinator(group, Request::ShareProgress { group: id(), request: ProgressRequest::Reset(starts) })
-                .await
+            let request = ProgressRequest::Reset { starts, are_copies: marks };
+            self.coordinator(group, Request::ShareProgress { group: id(), request }).await
         };
         match change.await {
             Ok(_) => Ok(true),

@@ -74,6 +74,6 @@ async fn alter<H: ShareHost>(
     let mut add: Vec<TopicId> = offsets.keys().map(|id| id.topic).collect();
     add.dedup();
     shares.change_topics(&group, add, Vec::new()).await?;
-    shares.progress(group, ProgressRequest::Reset(offsets.into_iter().collect())).await?;
+    shares.progress(group, ProgressRequest::Reset { starts: offsets.into_iter().collect(), are_copies: false }).await?;
     Ok(results)
 }

@@ -123,7 +123,7 @@ pub(in crate::groups) fn progress(
     {
         group.begin_added_partitions(cx, topic.id, topic.partitions);
     }
-    let is_restore = matches!(&request, ProgressRequest::Reset(offsets) if await_positions(cx, offsets.iter().map(|(id, _)| id.topic)));
+    let is_restore = matches!(&request, ProgressRequest::Reset { starts, .. } if await_positions(cx, starts.iter().map(|(id, _)| id.topic)));
     let around = Surroundings {
         wall_ms: cx.now.wall_ms,
         is_empty: group.members.is_empty() || is_restore,

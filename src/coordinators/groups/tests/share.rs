@@ -86,10 +86,8 @@ fn the_state_of_share_partitions_is_deleted_with_its_topic_or_its_group() {
     let ids = ["t", "u", "v"].map(|name| bed.topics.set(name, 1));
     assert!(find(&mut bed, true).is_ok());
     bed.ask(0, Request::ChangeShareTopics { group: GROUP.into(), add: ids.to_vec(), remove: Vec::new() });
-    progress(
-        &mut bed,
-        ProgressRequest::Reset(ids.map(|topic| (PartitionId { topic, index: PartitionIndex(0) }, 5)).to_vec()),
-    );
+    let starts = ids.map(|topic| (PartitionId { topic, index: PartitionIndex(0) }, 5)).to_vec();
+    progress(&mut bed, ProgressRequest::Reset { starts, are_copies: false });
     bed.topics.remove("t");
     bed.step(Event::TopicsDeleted(vec![("t".into(), ids[0])].into()));
     bed.ask(0, Request::ChangeShareTopics { group: GROUP.into(), add: Vec::new(), remove: vec![ids[1]] });
@@ -128,7 +126,8 @@ fn a_partition_that_is_added_to_a_topic_of_the_group_begins_at_offset_0() {
     bed.topics.set("other", 2);
     // An operator sets the offset of one added partition while the group is empty.
     bed.ask(0, Request::ChangeShareTopics { group: GROUP.into(), add: vec![t], remove: Vec::new() });
-    progress(&mut bed, ProgressRequest::Reset(vec![(PartitionId { topic: t, index: PartitionIndex(3) }, 7)]));
+    let starts = vec![(PartitionId { topic: t, index: PartitionIndex(3) }, 7)];
+    progress(&mut bed, ProgressRequest::Reset { starts, are_copies: false });
     beat(&mut bed, "b", 0, &["t", "other"]);
     assert_eq!([3, 4].map(|index| claim(&mut bed, t, index)), [Some(7), Some(0)]);
     assert_eq!(claim(&mut bed, other, 1), None, "the topic is new to the group");

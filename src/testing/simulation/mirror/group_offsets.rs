@@ -67,27 +67,44 @@ async fn set_start(cluster: &mut Cluster, start: i64) {
     cluster.until("set the start offset", attempt).await;
 }
 
-async fn has_start(cluster: &mut Cluster, start: i64) {
+/// `None` if the group has no topic.
+async fn has_start(cluster: &mut Cluster, start: Option<i64>) {
     let group = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(GroupId(text("workers")));
     let request = m::DescribeShareGroupOffsetsRequest::default().with_groups(vec![group.with_topics(None)]);
     let attempt = async |world: &World| {
         let response = coordinator(world, "workers").await?.call(0, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
         let found = response.groups[0].topics.first().map(|topic| topic.partitions[0].start_offset);
-        if found == Some(start) { Ok(()) } else { Err(format!("{response:?}")) }
+        if (response.groups[0].error_code, found) == (0, start) { Ok(()) } else { Err(format!("{response:?}")) }
     };
-    cluster.until(&format!("the share group starts at {start}"), attempt).await;
+    cluster.until(&format!("the share group starts at {start:?}"), attempt).await;
 }
 
 #[test]
 fn a_share_group_comes_along() {
     with_two(1, &[], async |source, target| {
         set_start(source, 2).await;
-        has_start(target, 2).await;
+        has_start(target, Some(2)).await;
         delete_group(source, "workers").await;
-        has_start(target, -1).await;
+        has_start(target, None).await;
         set_start(source, 1).await;
         let said = alter(target, Action::Promote, 0).await.concat();
         assert!(said.contains("may repeat records beyond them: workers"), "{said}");
-        has_start(target, 1).await;
+        has_start(target, Some(1)).await;
+    });
+}
+
+#[test]
+fn a_share_group_is_deleted_with_its_source_across_restarts() {
+    with_two(1, &[], async |source, target| {
+        set_start(source, 2).await;
+        has_start(target, Some(2)).await;
+        alter(target, Action::Pause, 0).await;
+        target.hosts.restart_all(Some(true)).await;
+        delete_group(source, "workers").await;
+        alter(target, Action::Resume, 0).await;
+        has_start(target, None).await;
+        // Its id is free for a group of another type.
+        commit(source, "workers", 1).await;
+        has_offset(target, "workers", 1).await;
     });
 }
