@@ -108,14 +108,14 @@ impl<R: Runtime> StallWatch<R> {
     pub(super) async fn watch_stalls(&self) {
         let (replica, thresholds) = (Rc::clone(self.node.replica()), self.node.thresholds());
         let (mut check, mut open) = (SelfCheck::new(thresholds), OpenChecks::default());
-        let session = Duration::from_millis(self.node.config.integer("broker.session.timeout.ms").unsigned_abs());
+        let lease_duration = crate::lease::duration(&self.node.config);
         let mut had_findings = false;
         loop {
             let next = self.node.runtime.now().plus(thresholds.check_interval());
             // While one core is stopped, the others get no new metadata.
             let lease = match self.symptom.get() {
                 Some(Symptom::StoppedCore(_)) => Some(Monotonic::default()),
-                _ => self.broker.lease_start().map(|sent| sent.plus(session / 2)),
+                _ => self.broker.lease_start().map(|sent| sent.plus(lease_duration)),
             };
             let cores = self.sample_cores(&mut open, lease, next).await;
             let report = check.check(replica.writer.times.sample(self.node.now()), &cores, self.node.now());

@@ -8,6 +8,7 @@ use super::support::metadata_access::MetadataAccess;
 use super::support::{broker_loggers, store_changes};
 use coreline_cluster::controller::commands::{ConfigChange, ResourceRef};
 use coreline_cluster::controller::{Command, CommandError, Outcome};
+use coreline_config::share_keys::DEAD_LETTER_TOPIC;
 use coreline_config::{AlterOperation, Unused, alter, unused_settings};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
@@ -89,11 +90,16 @@ pub(super) async fn commit<R: Runtime>(
     if changes.is_empty() {
         return checked.into_iter().map(|refused| refused.map(drop)).collect();
     }
+    let must_reach_all = !validate_only && changes.iter().any(sets_dead_letter_topic);
     let submitted = match node.controller.submit(Command::AlterConfigs { changes, validate_only }).await {
         Ok(Outcome::Configs(results)) => Ok(results),
         Ok(other) => unreachable!("expected an outcome for each change, got {other:?}"),
         Err(error) => Err(error),
     };
+    // A broker that has just been cut off goes on dropping the group's records until its lease ends.
+    if must_reach_all && submitted.is_ok() && node.image().brokers.keys().any(|id| *id != node.node_id()) {
+        node.runtime.sleep(crate::lease::duration(node.config)).await;
+    }
     let mut results = submitted.map(Vec::into_iter);
     let outcome = |change: Result<ConfigChange, CommandError>| {
         let change = change?;
@@ -105,6 +111,15 @@ pub(super) async fn commit<R: Runtime>(
         Ok(())
     };
     checked.into_iter().map(outcome).collect()
+}
+
+/// Returns true if a change names a dead-letter topic, even the present one: it may repeat a request that has timed out.
+fn sets_dead_letter_topic(change: &ConfigChange) -> bool {
+    change.operations.iter().any(|(key, operation, value)| {
+        key == DEAD_LETTER_TOPIC
+            && *operation == AlterOperation::Set
+            && value.as_ref().is_some_and(|name| !name.is_empty())
+    })
 }
 
 /// Names the settings of a change that have no effect, as the startup does for those of the configuration file.
