@@ -26,15 +26,14 @@ const QUOTAS: [f64; 3] = [50.0, 200.0, 1000.0];
 const AMPLE_QUOTA: f64 = 1e9;
 
 pub(crate) async fn run(world: Rc<World>) {
+    world.retry(WHO, async || configure_group(&world, &SETTINGS).await).await;
     let set_up = async || {
-        // Settings reach a broker with the metadata. In this order, each broker that knows the topic has them.
-        configure_group(&world, &SETTINGS).await?;
         side_topic::create(&world, TOPIC, world.replicas(), side_topic::tiered(&world)).await?;
         side_topic::create(&world, DEAD_LETTERS, world.replicas(), &[("errors.deadletterqueue.group.enable", "true")])
             .await
     };
     world.retry(WHO, set_up).await;
-    world.retry(WHO, async || create_group(&world, &SETTINGS).await).await;
+    world.retry(WHO, async || create_group(&world, &[]).await).await;
     let ledger = Rc::<RefCell<Ledger>>::default();
     let consumers = (0..CONSUMERS).map(|number| consume(Rc::clone(&world), Rc::clone(&ledger), number, world.rng()));
     let ((acknowledged, redriven), _) = join(produce(&world, &ledger), join_all(consumers)).await;

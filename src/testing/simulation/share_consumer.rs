@@ -300,7 +300,8 @@ pub(crate) async fn configure_group(world: &World, settings: &[(&str, &str)]) ->
     let resource = AlterConfigsResource::default().with_resource_type(32).with_resource_name(text(GROUP));
     let request =
         m::IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(settings.collect())]);
-    let configured = coordinator(world).await?.call(1, &request, REQUEST_TIMEOUT).await.map_err(lost)?;
+    // A dead-letter topic is confirmed after half a session.
+    let configured = coordinator(world).await?.call(1, &request, 3 * REQUEST_TIMEOUT).await.map_err(lost)?;
     if configured.responses[0].error_code == 0 { Ok(()) } else { Err(format!("{configured:?}")) }
 }
 

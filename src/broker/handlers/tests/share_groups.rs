@@ -305,6 +305,25 @@ fn a_leader_that_is_cut_off_from_the_controllers_drops_no_record() {
 }
 
 #[test]
+fn a_dead_letter_topic_is_confirmed_only_when_the_leases_of_other_brokers_have_ended() {
+    let lease = Duration::from_millis(4500);
+    for (brokers, setting, waits) in
+        [(3, DEAD_LETTERS, true), (3, (DEAD_LETTERS.0, ""), false), (1, DEAD_LETTERS, false)]
+    {
+        let nodes = Node::start_cluster(1, brokers, &[]);
+        nodes[0].world.block_on(async {
+            let raise =
+                |(name, level): (&str, i16)| MetadataRecord::FeatureLevelChanged { name: name.to_owned(), level };
+            Node::decide(&nodes, &[(SHARE_VERSION, 2), (METADATA_VERSION, RELEASE_4_4)].map(raise));
+            let mut admin = nodes[0].connect().await;
+            let began = nodes[0].runtime().now();
+            configure(&mut admin, &[setting]).await;
+            assert_eq!(nodes[0].runtime().now().since(began) >= lease, waits, "{brokers} brokers, {setting:?}");
+        });
+    }
+}
+
+#[test]
 fn dead_letters_without_their_topic_are_reported_until_they_are_written_or_given_up() {
     for is_repaired in [true, false] {
         let node = Node::start(1, FEW_OFFSETS_PARTITIONS);
