@@ -252,6 +252,7 @@ impl<H: MirrorHost> Mirrors<H> {
             for (remark, finding) in [
                 (Remark::OwnedHere, Finding::Ours),
                 (Remark::InUseHere, Finding::Ours),
+                (Remark::UsedHere, Finding::Ours),
                 (Remark::Forbidden, Finding::Forbidden),
             ] {
                 found.extend(remarks.get(&remark).into_iter().flatten().map(|id| (Item::Group(id.clone()), finding)));
@@ -259,6 +260,7 @@ impl<H: MirrorHost> Mirrors<H> {
             running.offsets.groups.replace(found);
             let lasting = [
                 Remark::OwnedHere,
+                Remark::UsedHere,
                 Remark::MovedButActive,
                 Remark::Forbidden,
                 Remark::NoSettings,
@@ -311,7 +313,7 @@ impl<H: MirrorHost> Mirrors<H> {
             let remark = match result {
                 Ok(Some(Remark::InUseHere | Remark::OwnedHere))
                     // After the promotion of the whole mirror, it is meant to run here.
-                    if link.state != LinkState::Promoted && only.is_some_and(|only| only.required.contains(&*group.id)) =>
+                    if link.state != LinkState::Promoted && pass.requires(group) =>
                 {
                     Some(Remark::UsedHere)
                 }

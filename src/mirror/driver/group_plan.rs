@@ -49,6 +49,16 @@ impl<H: MirrorHost> Pass<'_, H> {
         self.only.is_some() && self.moves(group)
     }
 
+    /// Returns true if the promotion refuses a group that was used here, because it would skip or repeat records. That of a whole
+    /// mirror expects it of the groups that stayed here while single topics were at the source.
+    pub(super) fn requires(&self, group: &Group) -> bool {
+        let Handover { moved, single_topics, .. } = &self.handover;
+        match self.only {
+            Some(only) => only.required.contains(&*group.id),
+            None => self.is_final && (single_topics.is_empty() || moved.contains(&*group.id)),
+        }
+    }
+
     /// Returns true for a topic of this cluster that a group has read in the source's mirror of it, before it moves back.
     fn is_own_input(&self, group: &Group, id: TopicId) -> bool {
         self.moves(group) && self.handover.moved.contains(&*group.id) && self.handover.mirrored.contains(&id.0)

@@ -78,7 +78,7 @@ pub(super) fn read_move(image: &ClusterImage, request: &AlterMirrorRequest) -> R
     Move::new(image, (name, find_link(image, name)?), &request.topics, named).map_err(invalid)
 }
 
-/// Refuses a move if the notes of its last copy of offsets name a group that was used here, or would not work here.
+/// Refuses a promotion if the notes of its last copy of offsets name a group that was used here, or would not work here.
 pub(super) fn check_groups(notes: &[String]) -> Result<(), CommandError> {
     check_decided(&Vec::from_iter(
         notes.iter().filter(|note| note.starts_with(UNFIT) || note.starts_with(NO_SETTINGS)).cloned(),

@@ -1,6 +1,6 @@
 //! The offsets of groups between two clusters.
 
-use super::{SECOND, alter, described, notes, with_two};
+use super::{SECOND, alter, described, notes, try_alter, with_two};
 use crate::client::Connection;
 use crate::groups::text;
 use crate::mirror_reversal::{commit, coordinator, has_offset};
@@ -52,6 +52,20 @@ fn a_group_follows_its_recorded_owner_across_restarts() {
         assert_eq!(connection.call(4, &request, 10 * SECOND).await.expect("it responds").responses[0].error_code, 0);
         notes(target, "stopped", "deleted at the source").await;
         has_offset(target, "reset", 1).await;
+    });
+}
+
+#[test]
+fn a_whole_mirror_is_not_promoted_with_the_offsets_of_a_trial() {
+    with_two(1, &[], async |source, target| {
+        commit(source, "tried", 1).await;
+        has_offset(target, "tried", 1).await;
+        commit(target, "tried", 3).await;
+        let refusal = try_alter(&target.world, Action::Promote, &Default::default()).await;
+        assert!(refusal.as_ref().is_err_and(|why| why.contains("tried. Delete them here")), "{refusal:?}");
+        delete_group(target, "tried").await;
+        alter(target, Action::Promote, 0).await;
+        has_offset(target, "tried", 1).await;
     });
 }
 

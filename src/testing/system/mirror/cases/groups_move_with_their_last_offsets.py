@@ -30,6 +30,7 @@ with old, new:
     found["two mirrors"] = [committed(new, "both", topic) for topic in "cd"] == [LAST, LAST]
     commit(new, "tried", c=50)
     found["the dry run refuses, too"] = "Delete them here" in mirror(new, "promote", "m", "--group", "tried", "--dry-run").stderr
+    new.run("group", "delete", "tried")
 
     commit(old, "rest", a=LAST), must(new, "promote", "m")
     found["the whole mirror"] = committed(new, "rest", "a") == LAST
