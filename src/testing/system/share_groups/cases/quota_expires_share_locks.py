@@ -3,7 +3,8 @@
 16 workers share a `consumer_byte_rate` of 100 kB/s, and work on a backlog of 8,000 records of 1 kB. Each accepts and commits
 what it has polled without a pause. All other settings are the defaults, so a lock lasts 30 s.
 
-Expected: for 100 s, no record comes twice and no acknowledgement fails. With --control, the quota is 10 MB/s.
+Expected: until the backlog is done, after about 75 s, no record comes twice and no acknowledgement fails.
+With --control, the quota is 10 MB/s.
 """
 
 # tests: rotating; rotating jvm --java
@@ -11,21 +12,23 @@ Expected: for 100 s, no record comes twice and no acknowledgement fails. With --
 import collections
 import os
 import threading
-import time
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
-from harness.nodes import BINARY, run
-from system.share_groups.share_clients import ShareConsumer
+from harness.nodes import BINARY, run, wait_for
+from system.share_groups.share_clients import JAVA, ShareConsumer
 from harness.cases.three_nodes import CONTROL, Cluster
 
 
 def work():
-    consumer = ShareConsumer(cluster.client(group_id="workers", client_id="worker"))
+    # Java bootstraps again whenever it wants metadata while its only broker throttles it, and a commit meanwhile fails unsent.
+    recovery = {"metadata_recovery_strategy": "none"} if JAVA else {}
+    consumer = ShareConsumer(cluster.client(group_id="workers", client_id="worker", **recovery))
     consumers.append(consumer), consumer.subscribe(["jobs"])
     while True:
         if len(records := consumer.poll(0.5)):
-            delivered.extend((record.partition(), record.offset()) for record in records)
-            failed.extend(error for error in consumer.commit_sync().values() if error)
+            offsets = [(record.partition(), record.offset()) for record in records]
+            failed.extend([error for error in consumer.commit_sync().values() if error])
+            delivered.extend(offsets)
 
 
 consumers, delivered, failed = [], [], []
@@ -43,9 +46,9 @@ with Cluster("coreline.journal.preallocate=off", "default.replication.factor=1",
     run(BINARY, "quota", "set", "--client-id", "worker", rate, "--bootstrap-server", cluster.address(1))
     for _ in range(16):
         threading.Thread(target=work, daemon=True).start()
-    time.sleep(20 if CONTROL else 100)
+    wait_for(lambda: failed or len(delivered) >= 8000, 300)
     times, errors = collections.Counter(delivered), [str(error) for error in failed]
 again = sum(count > 1 for count in times.values())
-is_right = len(times) >= 4000 and not again and not errors
+is_right = len(times) == 8000 and not again and not errors
 print(("RIGHT: " if is_right else "WRONG: ") + f"{again} of {len(times)} records came more than once, and {len(errors)} commits failed: {errors}", flush=True)
 os._exit(0 if is_right else 1)  # without waiting for the workers
