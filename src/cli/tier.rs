@@ -1,6 +1,7 @@
 //! `coreline tier`: shows, verifies and hands over what tiered storage and the backup have in the object store. It uses the store
 //! directly, with the settings of a broker, so it also works while the cluster is down.
 
+mod accept_loss;
 mod backup;
 mod ownership;
 mod set_aside;
@@ -43,6 +44,8 @@ enum Action {
     TakeOver(ownership::TakeOverArgs),
     /// Let the cluster delete the objects of a topic that it does not know, such as one that is newer than its backup.
     Discard(ownership::DiscardArgs),
+    /// Give up the offsets of a topic whose objects are missing, so that consumers skip them.
+    AcceptLoss(accept_loss::AcceptLossArgs),
 }
 
 /// Where the settings of the object store come from.
@@ -124,6 +127,7 @@ pub(crate) fn run(args: &TierArgs) -> ExitCode {
         Action::SetAside(args) => block_on(set_aside::run(args)),
         Action::TakeOver(args) => block_on(ownership::take_over(args)),
         Action::Discard(args) => block_on(ownership::discard(args)),
+        Action::AcceptLoss(args) => block_on(accept_loss::run(args)),
     };
     crate::finish(done.map(|text| (text, true)))
 }

@@ -241,6 +241,10 @@ impl Bucket {
 
     /// Downloads a part of an object. Only its size is checked.
     pub(crate) async fn download(&self, part: Part) -> Result<Bytes, TierError> {
+        if part.name.is_lost() {
+            let (folder, base) = (self.folder_of(part.id), part.name.base);
+            return Err(TierError::Corrupt(format!("{folder} in the object store has no object for offset {base}")));
+        }
         let key = self.key(part.id, part.name);
         let range = part.position..part.position.saturating_add(part.len.into());
         let found = self.store.get(&key, Some(range)).await?;

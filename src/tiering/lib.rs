@@ -25,6 +25,7 @@
 //! | `owner`, `ownership_check`, `witnesses` | which incarnation of the cluster owns the store, and how a broker makes sure of that |
 //! | `shard`, `host` | [`Tiers`], the state of one shard; its interface to the local logs and the metadata |
 //! | `manifest_loading`, `manifest_rebuild` | adapt the stored manifest to the leader's log; rebuild it from the objects |
+//! | `lost_offsets` | makes reads fail at offsets without a known object, and reports them |
 //! | `saved_start` | keeps the log start offset for a rebuild |
 //! | `manifest_writer` | the work of one pass; fencing, and writes of the manifest |
 //! | `retention` | which remote and local records are deleted |
@@ -50,6 +51,7 @@ mod export;
 mod fuzz;
 mod held_records;
 mod host;
+mod lost_offsets;
 mod manifest;
 mod manifest_loading;
 mod manifest_rebuild;

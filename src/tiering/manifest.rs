@@ -371,7 +371,7 @@ impl Manifest {
     }
 
     /// Lets the uploaded part end where the local log begins, if that is later. Returns the offsets in between, which readers
-    /// skip: the store has gone back, or there were two unclean elections. The records before them stay in the log.
+    /// skip: two unclean elections or a restore have given them up. The records before them stay in the log.
     pub(crate) fn follow(&mut self, local: &LocalFacts) -> Option<Range<i64>> {
         let gap = Some(self.end..local.start).filter(|gap| !gap.is_empty())?;
         if !self.has_records() && !self.covers(local.start) {

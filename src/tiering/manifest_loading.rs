@@ -5,7 +5,7 @@
 //! | --- | --- |
 //! | is that of another incarnation | returns to the one that its own incarnation last had, or begins anew if it had none |
 //! | is that of an earlier generation | begins anew, and sets the records aside while kept backups need them |
-//! | is missing, or older than the local log start | adds the objects that it does not name |
+//! | is missing, or older than the local log start | adds the objects that it does not name, and marks the offsets that none has as lost |
 //! | has more of the same records than the log | continues its log after them |
 //! | has other records than the log | sets those aside |
 //!
@@ -40,7 +40,7 @@ pub(crate) struct View {
     pub(crate) is_fenced: bool,
     /// The offset from which records were set aside.
     pub(crate) diverged_at: Option<i64>,
-    /// Offsets that neither the store nor the leader has.
+    /// Offsets that an unclean election or a restore has given up.
     pub(crate) gap: Option<Range<i64>>,
 }
 
@@ -123,7 +123,7 @@ impl<R: Runtime> Tiers<R> {
                 let lacks_records = is_inherited && view.manifest.end < local.start;
                 if lacks_records || !view.manifest.covers(local.start) || local.end < view.manifest.end {
                     let from = if is_inherited && !lacks_records { sequence } else { unnamed_from };
-                    self.rebuild(led, &mut view, from).await?;
+                    self.rebuild(led, &mut view, &local, from).await?;
                     local = self.local(led).await?;
                 }
             }
@@ -137,7 +137,7 @@ impl<R: Runtime> Tiers<R> {
                 }
             }
             None => {
-                self.rebuild(led, &mut view, 0).await?;
+                self.rebuild(led, &mut view, &local, 0).await?;
                 local = self.local(led).await?;
             }
         }

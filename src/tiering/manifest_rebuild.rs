@@ -8,6 +8,7 @@
 //! manifest   #1: 0..100   #2: 100..150   #4: 150..180     #2 is also set aside
 //! ```
 //! The [saved log start offset](crate::saved_start) is applied at its place in that order, so deleted records stay deleted.
+//! The offsets between it and the local log that no object has are [lost](crate::lost_offsets).
 
 use crate::TierError;
 use crate::encoding::Malformed;
@@ -19,6 +20,7 @@ use crate::shard::{Led, Tiers};
 use bytes::Bytes;
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::leader_epochs::LeaderEpochs;
+use coreline_formats::log::retention::LocalFacts;
 use coreline_io::Runtime;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -49,7 +51,13 @@ fn without_given_back(objects: Vec<(Entry, LeaderEpochs)>) -> (Vec<(Entry, Leade
 
 impl<R: Runtime> Tiers<R> {
     /// Adds the objects from the sequence number `from` on to the manifest of a view.
-    pub(crate) async fn rebuild(&self, led: &Led, view: &mut View, from: u64) -> Result<(), TierError> {
+    pub(crate) async fn rebuild(
+        &self,
+        led: &Led,
+        view: &mut View,
+        local: &LocalFacts,
+        from: u64,
+    ) -> Result<(), TierError> {
         let (mut objects, mut unreadable) = (Vec::new(), Vec::new());
         let is_missing = view.version.is_none();
         let manifest = &mut view.manifest;
@@ -88,27 +96,29 @@ impl<R: Runtime> Tiers<R> {
         let stub = |name: Name| Entry { name, end: name.base.saturating_add(1), newest_ms, ..Entry::default() };
         manifest.set_aside.extend(unreadable.into_iter().filter(|name| !bases.contains(&name.base)).map(stub));
         manifest.set_aside.extend(later.iter().map(|(entry, _)| *entry).chain(given_back));
-        let mut saved = self.saved_start(led).await?.filter(|(sequence, _)| *sequence >= from);
-        manifest.sequence = manifest.sequence.max(saved.map_or(0, |(sequence, _)| sequence));
-        // Kept backups may need the deleted records. Retention releases them otherwise.
+        let saved = self.saved_start(led).await?;
+        let mut unapplied = saved.filter(|saved| saved.sequence >= from);
+        manifest.sequence = manifest.sequence.max(unapplied.map_or(0, |saved| saved.sequence));
         let mut delete_before = |manifest: &mut Manifest, next_object: u64| {
-            if let Some((_, start)) = saved.take_if(|(sequence, _)| *sequence <= next_object) {
-                manifest.expire(start, i64::MIN);
+            if let Some(saved) = unapplied.take_if(|saved| saved.is_own && saved.sequence <= next_object) {
+                // Local records are never deleted for it: an unclean election may have used their offsets again. Kept backups
+                // may need the deleted records, and retention releases them otherwise.
+                manifest.expire(saved.offset.min(local.start), i64::MIN);
             }
         };
-        let Some((first, _)) = own.first() else {
-            delete_before(manifest, u64::MAX);
-            return Ok(());
-        };
-        let (start, held_start) = (manifest.start, manifest.held_start());
-        if is_missing {
-            (manifest.start, manifest.end, manifest.leader_epoch) = (first.name.base, first.name.base, LeaderEpoch(-1));
+        let (start, held_start, was_covered) = (manifest.start, manifest.held_start(), manifest.covers(local.start));
+        let first = own.first().map(|(entry, _)| entry.name.base);
+        // Without an object or a saved start, nothing shows that the partition was tiered before.
+        if is_missing && (first.is_some() || saved.is_some_and(|saved| saved.is_own)) {
+            let begin = saved.map_or(0, |saved| saved.offset).min(first.unwrap_or(local.start));
+            (manifest.start, manifest.end, manifest.leader_epoch) = (begin, begin, LeaderEpoch(-1));
         }
         for (entry, epochs) in &own {
             delete_before(manifest, entry.name.sequence);
             if entry.name.base < manifest.end {
                 manifest.cut_at(entry.name.base);
             }
+            manifest.lose_until(entry.name.base, entry.newest_ms);
             for began in epochs.entries() {
                 manifest.epochs.note(began.epoch, began.start.max(Offset(entry.name.base)));
                 manifest.leader_epoch = manifest.leader_epoch.max(began.epoch);
@@ -119,6 +129,14 @@ impl<R: Runtime> Tiers<R> {
         delete_before(manifest, u64::MAX);
         if !is_missing {
             manifest.expire(start.min(manifest.end), held_start);
+        }
+        if is_missing || !was_covered && manifest.has_records() {
+            manifest.lose_until(local.start, newest_ms);
+        }
+        // What the leader still has is uploaded again.
+        let is_local = |entry: &&Entry| entry.name.is_lost() && local.start < entry.end && entry.end <= local.end;
+        if let Some(lost) = manifest.live_entries().iter().find(is_local).copied() {
+            manifest.cut_at(lost.name.base.max(local.start).max(manifest.start));
         }
         let in_log: BTreeSet<_> = manifest.entries.iter().map(|entry| (entry.name, entry.end)).collect();
         manifest.set_aside.retain(|entry| !in_log.contains(&(entry.name, entry.end)));

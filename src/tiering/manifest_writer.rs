@@ -35,6 +35,7 @@ impl<R: Runtime> Tiers<R> {
         // Retention must also work if an upload cannot: the bucket may be full, or a local batch corrupt.
         if led.version.borrow().is_some() {
             self.apply_retention(led).await?;
+            self.report_lost(led).await?;
         }
         uploaded
     }
@@ -102,7 +103,7 @@ impl<R: Runtime> Tiers<R> {
         }
         if let Some(gap) = gap.filter(|_| next.has_records()) {
             let (first, last) = (gap.start, gap.end - 1);
-            tracing::error!(target: LOGGER, partition, first, last, "neither the object store nor the leader has these offsets");
+            tracing::error!(target: LOGGER, partition, first, last, "an unclean election or a restore has given up these offsets");
         }
         Ok((next, local))
     }

@@ -70,11 +70,11 @@ impl Bucket {
     }
 
     /// Takes the [missing offsets](Self::missing_offsets) out of a manifest, so that readers skip them. Only an operator who
-    /// accepts their loss may decide that.
+    /// accepts their loss may decide that. Returns them.
     ///
     /// # Errors
     /// The manifest cannot be read or written.
-    pub async fn skip_missing(&self, id: PartitionId) -> Result<(), TierError> {
+    pub async fn skip_missing(&self, id: PartitionId) -> Result<Vec<Range<i64>>, TierError> {
         while let Some((mut manifest, version)) = self.manifest(id).await? {
             let (present, missing) = self.inventory(id, &manifest).await?;
             if missing.is_empty() {
@@ -84,9 +84,9 @@ impl Bucket {
             (manifest.entries, manifest.expired_bytes) = (present, 0);
             match self.put_manifest(id, &mut manifest, Some(version)).await {
                 Err(TierError::Store(ObjectError::Conflict)) => {}
-                written => return written.map(drop),
+                written => return written.map(|_| missing),
             }
         }
-        Ok(())
+        Ok(Vec::new())
     }
 }

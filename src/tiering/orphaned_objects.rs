@@ -55,7 +55,7 @@ async fn compare(
             let descends = entry.name.is_page && first.is_some_and(|name| name.base < entry.end);
             if is_log {
                 gaps.extend((covered < entry.name.base).then_some(covered..entry.name.base));
-                covered = covered.max(if descends { entry.name.base } else { entry.end });
+                covered = covered.max(if descends || entry.name.is_lost() { entry.name.base } else { entry.end });
             }
             if descends {
                 match bucket.entries_of(id, &entry).await {

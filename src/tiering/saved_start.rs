@@ -11,6 +11,17 @@ use coreline_io::Runtime;
 
 pub(crate) const START: &str = "start";
 
+/// What the object says.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SavedStart {
+    /// The sequence number of the manifest that had this start.
+    pub(crate) sequence: u64,
+    /// The records before this offset were deleted from the objects with lower sequence numbers.
+    pub(crate) offset: i64,
+    /// False if another incarnation or generation has saved it. A restore may have brought the records back on purpose.
+    pub(crate) is_own: bool,
+}
+
 impl<R: Runtime> Tiers<R> {
     /// Saves the log start offset of a manifest that this leader has written, if it has risen.
     pub(crate) async fn save_start(&self, led: &Led, written: &Manifest) -> Result<(), TierError> {
@@ -23,14 +34,11 @@ impl<R: Runtime> Tiers<R> {
         Ok(())
     }
 
-    /// Returns the sequence number of the last save, and the offset before which the records of earlier objects are deleted.
-    pub(crate) async fn saved_start(&self, led: &Led) -> Result<Option<(u64, i64)>, TierError> {
+    /// Reads the last log start offset that was saved. There is none while the log begins at offset 0.
+    pub(crate) async fn saved_start(&self, led: &Led) -> Result<Option<SavedStart>, TierError> {
         let Some((saved, _)) = self.bucket.read_manifest(led.id, START).await? else { return Ok(None) };
-        // A restore may have brought the records back on purpose.
         let is_own = restore_of(saved.metadata_index) == self.logs.identity().incarnation.restore
             && saved.generation == led.term.generation;
-        // Local records are never deleted for it: an unclean election may have used their offsets again.
-        let start = if is_own { saved.start.min(self.local(led).await?.start) } else { 0 };
-        Ok(Some((saved.sequence, start)))
+        Ok(Some(SavedStart { sequence: saved.sequence, offset: saved.start, is_own }))
     }
 }

@@ -122,7 +122,7 @@ impl Bucket {
                     Err(TierError::Corrupt(_)) if entry.end <= manifest.start => {}
                     Err(error) => return Err(error),
                 }
-            } else {
+            } else if !entry.name.is_lost() {
                 // An object that was cut twice is there twice.
                 let known: &mut Entry = objects.entry((entry.name.sequence, entry.name)).or_insert(entry);
                 known.end = known.end.max(entry.end);

@@ -145,6 +145,8 @@ pub(crate) struct Led {
     /// Why the last pass has failed.
     failure: RefCell<Option<TierError>>,
     pub(crate) job: Job,
+    /// Present while the partition has [lost offsets](crate::lost_offsets).
+    pub(crate) loss_job: RefCell<Option<Job>>,
     /// Why the last load for readers has failed.
     load_failure: RefCell<Option<TierError>>,
     is_loading: Cell<bool>,
@@ -380,6 +382,7 @@ impl<R: Runtime> Tiers<R> {
             lag: Cell::default(),
             failure: RefCell::default(),
             job: self.jobs.track(Kind::Tiering, leadership.partition_name(id)),
+            loss_job: RefCell::default(),
             load_failure: RefCell::default(),
             is_loading: Cell::new(false),
             loaded: Notify::default(),

@@ -143,6 +143,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "tier set-aside --config server.properties --topic orders --records",
     "tier take-over --config server.properties --incarnation 5f0c2a9be1d34c77-0",
     "tier discard --config server.properties --topic-id 5c1f0b0e-7d2a-4c55-9a51-0e6f3b8d2c47",
+    "tier accept-loss --config server.properties --topic orders --dry-run",
     "backup create",
     "backup list --config server.properties",
     "backup verify --config server.properties",

@@ -332,6 +332,17 @@ impl Single {
         self.world.block_on(consume(&self.tiers, partition(0), self.broker.start()))
     }
 
+    /// Checks that consumers stop at lost offsets, which the leader reports, and then accepts their loss.
+    fn accept_loss(&self, offsets: Range<i64>) {
+        let read = self.read_all();
+        assert!(matches!(&read, Err(TierError::Corrupt(why)) if why.contains("no object for offset")), "{read:?}");
+        let (problems, named) = (self.problems(), format!("offsets {} to {},", offsets.start, offsets.end - 1));
+        assert!(problems.contains(&named) && problems.contains("tier accept-loss"), "{problems}");
+        self.world.block_on(self.tiers.bucket.skip_missing(partition(0))).expect("no faults");
+        self.clean_up_for(5);
+        assert_eq!(self.problems(), "");
+    }
+
     /// Returns the jobs that are stuck, one on a line.
     fn problems(&self) -> String {
         let lines =

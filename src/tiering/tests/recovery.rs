@@ -1,6 +1,8 @@
 //! Leaders that have lost records, and manifests that are missing or too old.
 
 use super::*;
+use crate::manifest::Name;
+use crate::object_format::ObjectBuilder;
 use crate::verify;
 
 fn manifest_key(single: &Single) -> String {
@@ -105,6 +107,81 @@ fn a_rebuilt_manifest_does_not_bring_deleted_records_back() {
     }
 }
 
+/// Removes the manifest and the objects that begin within `offsets`. Returns a new leader, and those objects.
+fn lose_objects(single: &Single, offsets: &Range<i64>) -> (Single, Vec<(String, Bytes)>) {
+    let is_lost = |key: &String| offsets.clone().any(|base| key.contains(&format!("/{base:020}-")));
+    let (keys, mut lost) = (single.data_keys(), Vec::new());
+    for key in keys.into_iter().filter(is_lost) {
+        let (bytes, _) = single.bucket.borrow_mut().objects.remove(&key).expect("listed");
+        lost.push((key, bytes));
+    }
+    single.bucket.borrow_mut().objects.remove(&manifest_key(single));
+    let leader = single.restart();
+    leader.clean_up_for(5);
+    (leader, lost)
+}
+
+#[test]
+fn offsets_without_an_object_are_an_error_after_a_rebuild_until_their_loss_is_accepted() {
+    for (start, lost) in [(0, 0..8), (0, 8..24), (0, 24..32), (8, 8..16), (8, 8..32)] {
+        let first = Single::new(1, 0..16, small_options());
+        first.world.block_on(first.tiers.delete_records(partition(0), start)).expect("deleted");
+        first.clean_up_for(5);
+        let (leader, _) = lose_objects(&first, &lost);
+        let (tiers, id) = (&leader.tiers, partition(0));
+        leader.world.block_on(async {
+            let manifest = tiers.manifest(id, 32).await.expect("claimed");
+            assert_eq!(tiers.bucket.missing_offsets(id, &manifest).await, Ok(vec![lost.clone()]));
+            assert!(tiers.first_at_or_after(id, &manifest, 1000, 32).await.is_err(), "a search has passed {lost:?}");
+        });
+        leader.accept_loss(lost.clone());
+        let left = [leader.broker.between(start, lost.start), leader.broker.between(lost.end, 32)].concat();
+        assert_eq!(leader.read_all(), Ok((start, left.clone())));
+        // A manifest with such a hole is also what earlier releases have left.
+        let next = leader.restart();
+        next.clean_up_for(5);
+        assert_eq!((next.read_all(), next.problems()), (Ok((start, left)), String::new()));
+    }
+}
+
+#[test]
+fn lost_objects_that_are_put_back_are_served_after_another_rebuild() {
+    let (leader, lost) = lose_objects(&Single::new(1, 0..16, small_options()), &(8..16));
+    leader.bucket.borrow_mut().objects.extend(lost.into_iter().map(|(key, bytes)| (key, (bytes, 0))));
+    // The next leader searches all subfolders for orphans.
+    let leader = leader.restart();
+    leader.clean_up_for(5);
+    leader.bucket.borrow_mut().objects.remove(&manifest_key(&leader));
+    leader.clean_up_for(5);
+    assert_eq!((leader.read_all(), leader.problems()), (Ok((0, leader.broker.between(0, 32))), String::new()));
+}
+
+#[test]
+fn lost_objects_whose_records_the_leader_still_has_are_uploaded_again() {
+    let first = Single::new(1, 0..16, small_options());
+    first.broker.starts.replace(vec![8]);
+    let (leader, _) = lose_objects(&first, &(16..24));
+    assert_eq!((leader.broker.start(), leader.problems()), (32, String::new()));
+    assert_eq!(leader.read_all(), Ok((0, leader.broker.between(0, 32))));
+}
+
+#[test]
+fn a_rebuild_takes_no_hole_from_compaction_for_a_loss() {
+    let single = Single::new(1, 0..16, small_options());
+    // The second object begins at offset 8, but its batches do so at 12.
+    let (bucket, id) = (&single.tiers.bucket, partition(0));
+    let key = single.data_keys().remove(1);
+    let name = Name::parse(&key[bucket.folder_of(id).len() + 1..]).expect("a name");
+    let (mut object, batches) = (ObjectBuilder::default(), single.broker.between(12, 16).into());
+    let batches = Batches { records: batches, end: 16, aborted: Vec::new() };
+    single.world.block_on(object.add(&batches, 16, &async || {})).expect("valid batches");
+    let (_, parts) = object.finish(name, 0).expect("not empty");
+    single.bucket.borrow_mut().objects.insert(key, (parts.concat().into(), 0));
+    let (leader, _) = lose_objects(&single, &(0..0));
+    let left = [leader.broker.between(0, 8), leader.broker.between(12, 32)].concat();
+    assert_eq!((leader.read_all(), leader.problems()), (Ok((0, left)), String::new()));
+}
+
 #[test]
 fn a_rebuild_keeps_an_object_that_it_cannot_read() {
     let first = Single::new(1, 0..16, small_options());
@@ -113,6 +190,7 @@ fn a_rebuild_keeps_an_object_that_it_cannot_read() {
     first.bucket.borrow_mut().objects.get_mut(&corrupt).expect("listed").0.truncate(100);
     let leader = first.restart();
     leader.clean_up_for(10);
+    leader.accept_loss(8..16);
     assert_eq!(leader.read_all(), Ok((0, [leader.broker.between(0, 8), leader.broker.between(16, 32)].concat())));
     assert!(leader.keys().contains(&corrupt));
 }
@@ -126,6 +204,7 @@ fn a_store_that_has_gone_back_loses_only_what_it_lacks() {
     single.bucket.borrow_mut().objects = old;
     (0..4).for_each(|time| single.broker.append(time));
     single.clean_up_for(10);
+    single.accept_loss(32..40);
     let expected = [single.broker.between(0, 32), single.broker.between(40, 48)].concat();
     assert_eq!(single.restart().read_all(), Ok((0, expected)));
     assert_eq!(set_aside(&single).0, [0_i64; 0]);

@@ -151,6 +151,17 @@ impl Cluster {
         self.rt.sleep(Duration::from_millis(below(&self.rt, 1000).unsigned_abs())).await;
     }
 
+    /// Accepts, as an operator, the loss of offsets that a replica has deleted while the topic was not tiered. [`Self::check`]
+    /// then fails for any other.
+    async fn accept_gaps(&self) {
+        let (tiers, id) = (&self.leader().tiers, partition(0));
+        let (manifest, _) = tiers.bucket.manifest(id).await.expect("readable").expect("a manifest");
+        if tiers.first_lost(id, &manifest).await.expect("readable").is_some() {
+            tiers.bucket.skip_missing(id).await.expect("no faults");
+            self.rt.sleep(15 * SECOND).await;
+        }
+    }
+
     /// Reads all records that only the object store has. A read may fail, but must not return anything wrong.
     async fn check(&self) -> Result<(), TierError> {
         let Node { broker, tiers, .. } = self.leader();
@@ -211,6 +222,7 @@ fn simulate(seed: u64) {
         cluster.change_metadata(|metadata| metadata.epoch += 1);
         (0..10).for_each(|time| cluster.leader().broker.append(time));
         rt.sleep(15 * SECOND).await;
+        cluster.accept_gaps().await;
         assert_eq!(cluster.check().await, Ok(()));
         let Node { broker, tiers, .. } = cluster.leader();
         assert!(broker.end() - broker.start() < broker.segment_batches * RECORDS, "closed segments are still local");
