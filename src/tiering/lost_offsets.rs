@@ -44,6 +44,14 @@ impl Manifest {
             self.end = end;
         }
     }
+
+    /// Sets all records aside if some are before `local_start`, and takes the offsets up to there for lost.
+    pub(crate) fn lose_all_before(&mut self, local_start: i64, newest_ms: i64) {
+        if self.has_records() && self.start < local_start {
+            self.cut_at(self.start);
+            self.lose_until(local_start, newest_ms);
+        }
+    }
 }
 
 impl<R: Runtime> Tiers<R> {

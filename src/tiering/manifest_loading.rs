@@ -4,6 +4,7 @@
 //! | the manifest | the leader |
 //! | --- | --- |
 //! | is that of another incarnation | returns to the one that its own incarnation last had, or begins anew if it had none |
+//! | is that of a later incarnation, and whether its own had one is unknown | takes the offsets before its log for lost |
 //! | is that of an earlier generation | begins anew, and sets the records aside while kept backups need them |
 //! | is missing, or older than the local log start | adds the objects that it does not name, and marks the offsets that none has as lost |
 //! | has more of the same records than the log | continues its log after them |
@@ -126,6 +127,9 @@ impl<R: Runtime> Tiers<R> {
                     self.rebuild(led, &mut view, &local, from).await?;
                     local = self.local(led).await?;
                 }
+                if is_inherited && self.may_be_foreign(&view).await? {
+                    view.manifest.lose_all_before(local.start, self.rt.wall_ms());
+                }
             }
             Some(old) => {
                 let given_up = Some(GivenUp { sequence, metadata_index: leadership.metadata_index });
@@ -163,6 +167,16 @@ impl<R: Runtime> Tiers<R> {
         view.gap = next.follow(&local);
         assert!(next.covers(local.start), "{next:?} does not cover a log from {}", local.start);
         Ok(View { local, ..view })
+    }
+
+    /// Returns true if this incarnation, for which no manifest is saved, may never have tiered the partition. The records before
+    /// its local log are then those that it has deleted. Release 0.4.0 did not note that it was the first to tier a partition,
+    /// but a manifest that was missing at a restore leaves the same traces. Only release b1b18319, which wrote no owner, replaced
+    /// a manifest without saving it.
+    async fn may_be_foreign(&self, view: &View) -> Result<bool, TierError> {
+        let me = self.logs.identity().incarnation.restore;
+        let is_later = view.superseded.as_ref().is_some_and(|other| restore_of(other.metadata_index) > me);
+        Ok(is_later && self.bucket.owner().await?.is_some_and(|(owner, _)| owner.previous.is_some()))
     }
 
     /// Reads the manifest again, and lets readers use it.

@@ -29,6 +29,24 @@ fn an_inherited_manifest_does_not_delete_local_records() {
 }
 
 #[test]
+fn deleted_records_do_not_return_from_a_partition_that_release_0_4_has_tiered_first() {
+    let (store, broker) = (Single::new(0, [], small_options()), Broker::new(1, 4, -1));
+    store.world.block_on(store.tiers.check()).expect("it claims the store");
+    broker.identity.set(store.broker.identity.get());
+    (0..16).for_each(|time| broker.append(time));
+    // It makes no pass until the store is given back, as if its topic were not tiered before.
+    let first = store.join(&broker);
+    restored(&first, 1).clean_up_for(5);
+    first.bucket.borrow_mut().objects.retain(|key, _| !key.ends_with("manifest-0"));
+    let incarnation = crate::LocalLogs::identity(&*broker).incarnation;
+    first.world.block_on(first.tiers.bucket.take_over(incarnation, 0, 2)).expect("taken");
+    broker.starts.replace(vec![4]);
+    first.clean_up_for(5);
+    first.accept_loss(0..4);
+    assert_eq!(first.read_all(), Ok((0, broker.between(4, 32))));
+}
+
+#[test]
 fn records_that_a_restore_has_undone_are_kept_and_not_served_once_the_partition_is_tiered_again() {
     let first = Single::new(1, 0..16, small_options());
     let (second, bucket, id) = (restored(&first, 1), &first.tiers.bucket, partition(0));
