@@ -18,7 +18,7 @@ use crate::object_format::{ObjectBuilder, select, split_object};
 use crate::ownership_check::Standing;
 use crate::shard::{Led, Tiers};
 use bytes::Bytes;
-use coreline_formats::ids::{LeaderEpoch, Offset};
+use coreline_formats::ids::{LEADER_EPOCHS_OF_RESTORE, LeaderEpoch, Offset};
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_formats::log::retention::LocalFacts;
 use coreline_io::Runtime;
@@ -28,17 +28,22 @@ use std::time::Duration;
 /// The entry and the leader epochs of an object; `None` if it is incomplete or corrupt.
 pub(crate) type Summary = Option<(Entry, LeaderEpochs)>;
 
-/// Each restore raises the leader epochs by this much.
-const EPOCHS_OF_A_RESTORE: i32 = 100_000;
 /// After this time, a rebuild lets the other partitions of the shard upload before it continues.
 const TURN: Duration = Duration::from_secs(5);
 
-/// Takes out the uploads of an incarnation that gave the store back: an earlier incarnation has uploaded after them.
-fn without_given_back(objects: Vec<(Entry, LeaderEpochs)>) -> (Vec<(Entry, LeaderEpochs)>, Vec<Entry>) {
-    let (mut kept, mut given_back, mut earliest) = (Vec::new(), Vec::new(), i32::MAX);
-    for (entry, epochs) in objects.into_iter().rev() {
-        let restore = epochs.latest().map_or(earliest, |epoch| epoch.0 / EPOCHS_OF_A_RESTORE);
-        if restore > earliest {
+/// Takes out the uploads of other incarnations that are not the past of a leader in epoch `me`: all after the first one of its own
+/// incarnation, and before that, those after which an earlier incarnation has uploaded.
+fn without_given_back(
+    objects: Vec<(Entry, LeaderEpochs)>,
+    me: LeaderEpoch,
+) -> (Vec<(Entry, LeaderEpochs)>, Vec<Entry>) {
+    let restore_of = |epochs: &LeaderEpochs| epochs.latest().map(|epoch| epoch.0 / LEADER_EPOCHS_OF_RESTORE);
+    let own = me.0 / LEADER_EPOCHS_OF_RESTORE;
+    let first_own = objects.iter().position(|(_, epochs)| restore_of(epochs) == Some(own)).unwrap_or(objects.len());
+    let (mut kept, mut given_back, mut earliest) = (Vec::new(), Vec::new(), own);
+    for (at, (entry, epochs)) in objects.into_iter().enumerate().rev() {
+        let restore = restore_of(&epochs).unwrap_or(earliest);
+        if restore > earliest || at > first_own && restore != own {
             given_back.push(entry);
         } else {
             earliest = restore;
@@ -90,7 +95,7 @@ impl<R: Runtime> Tiers<R> {
         if !later.is_empty() && !has_later_restore && view.superseded.is_none() {
             return Err(TierError::NotLeader);
         }
-        let (own, given_back) = without_given_back(own);
+        let (own, given_back) = without_given_back(own, led.term.epoch);
         // What cannot be used is not deleted for that.
         let newest_ms = self.rt.wall_ms();
         let stub = |name: Name| Entry { name, end: name.base.saturating_add(1), newest_ms, ..Entry::default() };

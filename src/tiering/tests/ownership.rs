@@ -164,6 +164,21 @@ fn a_cluster_reads_all_its_records_after_a_rehearsal_and_one_command_gives_the_s
 }
 
 #[test]
+fn a_rebuild_takes_no_record_of_an_incarnation_that_had_the_store_in_between() {
+    let production = Single::new(1, 0..16, small_options());
+    let restored = restore(&production);
+    for owner in [&restored, &production, &restored] {
+        take_over(owner);
+        (0..8).for_each(|time| owner.broker.append(time));
+        owner.restart().clean_up_for(5);
+    }
+    production.bucket.borrow_mut().objects.retain(|key, _| !key.ends_with("/manifest"));
+    let leader = restored.restart();
+    leader.clean_up_for(5);
+    assert_eq!(leader.read_all(), Ok((0, leader.broker.between(0, 48))));
+}
+
+#[test]
 fn records_that_a_restore_brings_back_from_chunks_are_not_listed_as_set_aside() {
     // The chunks have the offsets 16 to 21. With an earlier epoch, an unclean election has replaced them since.
     for (epoch, first) in [(100, 22), (-1, 16)] {
