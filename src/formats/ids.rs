@@ -96,3 +96,7 @@ pub fn mix(n: u64) -> u64 {
 
 /// Each restore of a cluster takes all leader epochs beyond a further multiple of this number.
 pub const LEADER_EPOCHS_OF_RESTORE: i32 = 100_000;
+
+/// An unclean election in a topic of the schema registry raises the leader epoch by this number. The registry, which is a
+/// client, can see nothing else of it after a restart.
+pub const LEADER_EPOCHS_OF_LOST_SCHEMAS: i32 = 1000;

@@ -15,7 +15,8 @@
 use super::features::REPLICATION_VERSION;
 use super::image::{ClusterImage, PartitionImage, TopicImage};
 use super::records::MetadataRecord;
-use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionIndex};
+use coreline_formats::ids::{BrokerId, LEADER_EPOCHS_OF_LOST_SCHEMAS, LeaderEpoch, PartitionIndex};
+use coreline_formats::log::schema_ids::is_registry_topic;
 
 /// Returns true if a broker must not remove committed records of a partition. The newest of them is of `epoch`.
 pub fn is_protected(partition: &PartitionImage, broker: BrokerId, epoch: LeaderEpoch) -> bool {
@@ -45,6 +46,9 @@ pub(super) fn record(image: &ClusterImage, records: &mut Vec<MetadataRecord>) {
         for (index, after) in partitions {
             let was_candidate = topic.partition(index.0).is_none_or(|before| before.is_candidate(after.leader));
             if after.is_on(after.leader) && !was_candidate {
+                if is_registry_topic(&topic.name) {
+                    after.leader_epoch.0 = after.leader_epoch.0.saturating_add(LEADER_EPOCHS_OF_LOST_SCHEMAS);
+                }
                 after.unclean_epoch = after.leader_epoch;
             }
         }
@@ -61,4 +65,35 @@ fn mark_unknown_past(topic: &TopicImage) -> Option<MetadataRecord> {
     };
     let partitions: Vec<_> = (0..).map(PartitionIndex).zip(&topic.partitions).filter_map(mark).collect();
     (!partitions.is_empty()).then_some(MetadataRecord::PartitionsChanged { topic: topic.id, partitions })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use coreline_formats::ids::TopicId;
+
+    #[test]
+    fn only_an_unclean_election_of_the_registry_skips_leader_epochs() {
+        for (name, leader, expected) in [("_schemas", 2, (4, 0)), ("_schemas", 3, (1004, 1004)), ("t", 3, (4, 4))] {
+            let (topic, first) = (TopicId(uuid::Uuid::from_u128(7)), PartitionIndex(0));
+            let led_by = |leader, epoch| PartitionImage {
+                leader: BrokerId(leader),
+                leader_epoch: LeaderEpoch(epoch),
+                replicas: (1..=3).map(BrokerId).collect(),
+                isr: (1..=2).map(BrokerId).collect(),
+                ..PartitionImage::default()
+            };
+            let before = vec![
+                MetadataRecord::FeatureLevelChanged { name: REPLICATION_VERSION.to_owned(), level: 1 },
+                MetadataRecord::TopicCreated { id: topic, name: name.to_owned() },
+                MetadataRecord::PartitionsCreated { topic, first, partitions: vec![led_by(1, 3)] },
+            ];
+            let mut records =
+                vec![MetadataRecord::PartitionsChanged { topic, partitions: vec![(first, led_by(leader, 4))] }];
+            record(&ClusterImage::from_snapshot(1, before), &mut records);
+            let [MetadataRecord::PartitionsChanged { partitions, .. }] = &records[..] else { panic!("{records:?}") };
+            let (_, after) = &partitions[0];
+            assert_eq!((after.leader_epoch.0, after.unclean_epoch.0), expected, "{name}, led by {leader}");
+        }
+    }
 }

@@ -8,10 +8,11 @@ use crate::controller::BrokerList;
 use crate::controller::core_placement::Placer;
 use crate::controller::image::{ClusterImage, PartitionImage, Registration};
 use crate::controller::mirrors::read_only_message;
+use crate::controller::object_store::restore_of;
 use crate::controller::records::MetadataRecord;
 use crate::controller::topic_cores;
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
+use coreline_formats::ids::{BrokerId, LEADER_EPOCHS_OF_RESTORE, LeaderEpoch, PartitionIndex, TopicId};
 use coreline_formats::protocol::topic_name::{self, OFFSETS_TOPIC, STATE_TOPIC};
 use std::collections::BTreeMap;
 
@@ -119,7 +120,8 @@ pub(super) fn add_partitions(
 /// Makes new partitions of a topic whose other partitions are `existing`. Each is led by its first active replica.
 ///
 /// They begin at the leader epoch of their leader's registration, which is 0 at the first start. Clients that know a
-/// deleted topic of the same name remember its epochs, and ignore metadata with lower ones.
+/// deleted topic of the same name remember its epochs, and ignore metadata with lower ones. In a restored cluster,
+/// the epoch shows that restore even if the leader has joined later: the schema registry skips ids by it.
 pub(super) fn place_partitions(
     image: &ClusterImage,
     placer: &mut Placer<'_>,
@@ -127,13 +129,34 @@ pub(super) fn place_partitions(
     existing: &[PartitionImage],
     replicas: Vec<Vec<BrokerId>>,
 ) -> Vec<PartitionImage> {
+    let restored = LeaderEpoch(restore_of(image.index).cast_signed().saturating_mul(LEADER_EPOCHS_OF_RESTORE));
     let new = |replicas: Vec<BrokerId>| {
         let isr: BrokerList = replicas.iter().copied().filter(|broker| image.is_active(*broker)).collect();
         let leader = isr[0];
-        let leader_epoch = image.brokers.get(&leader).map_or(LeaderEpoch(0), Registration::leader_epoch);
+        let leader_epoch = image.brokers.get(&leader).map_or(LeaderEpoch(0), Registration::leader_epoch).max(restored);
         PartitionImage { leader, leader_epoch, replicas: replicas.into(), isr, ..PartitionImage::default() }
     };
     let mut partitions: Vec<PartitionImage> = replicas.into_iter().map(new).collect();
     placer.place(topic_cores::limit(settings), topic, existing, &mut partitions);
     partitions
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_partition_shows_a_restore_although_its_leader_has_joined_later() {
+        let (id, host) = (BrokerId(1), "one".to_owned());
+        let records = vec![
+            MetadataRecord::BrokerRegistered { id, host, port: 9092, rack: None, epoch: 3, member: None },
+            MetadataRecord::ShardsChanged { broker: None, shards: 1 },
+        ];
+        for (index, expected) in [(9, 3), (2 << 32, 200_000)] {
+            let (image, settings) = (ClusterImage::from_snapshot(index, records.clone()), BTreeMap::new());
+            let topic = (TopicId::default(), &settings);
+            let placed = place_partitions(&image, &mut Placer::new(&image), topic, &[], vec![vec![id]]);
+            assert_eq!(placed[0].leader_epoch, LeaderEpoch(expected));
+        }
+    }
 }
