@@ -10,7 +10,6 @@ use coreline_client::leaders::Leaders;
 use coreline_client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader, Start};
 use coreline_client::{ClusterAccess, Outage};
 use coreline_connection::{FetchedBatch, FetchedBatches, OffsetSpec};
-use coreline_formats::ids::LEADER_EPOCHS_OF_RESTORE;
 use coreline_formats::log::batch::{BatchError, RecordBatchHeader, check_crc, for_each_record};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
 use coreline_formats::log::schema_ids::{KnownSchemas, RegistryTrouble, SchemaIds};
@@ -91,9 +90,8 @@ impl Cursor {
             let bytes = &fetched.batches[range];
             check_crc(&header, bytes).map_err(corrupt)?;
             let (epoch, before) = (header.partition_leader_epoch.0, place.last_batch.map_or(0, |(epoch, _)| epoch));
-            let restores = epoch / LEADER_EPOCHS_OF_RESTORE - before / LEADER_EPOCHS_OF_RESTORE;
-            if restores > 0 && place.log == self.at.written() {
-                registry.note_restores(restores);
+            if place.log == self.at.written() {
+                registry.note_leader_epochs(before, epoch);
             }
             place.last_batch = Some((epoch, header.next_offset().0));
             if !is_hidden {
@@ -455,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_that_a_lost_cluster_may_have_given_are_skipped() {
+    fn ids_that_a_restore_or_an_unclean_election_may_have_lost_are_skipped() {
         use coreline_registry::rest::{RestMethod, RestRequest};
         let next_id = |registry: &Registry, subject: &str| {
             let (path, body) =
@@ -467,7 +465,14 @@ mod tests {
             }
         };
         // The leader epoch of the next change's first record, and the next ids in the default context and in a new one.
-        for (epoch, expected) in [(7, [2, 1]), (100_003, [10_002, 10_001]), (200_000, [20_002, 20_001])] {
+        for (epoch, expected) in [
+            (7, [2, 1]),
+            (1002, [1002, 1001]),
+            (2004, [2002, 2001]),
+            (100_003, [10_002, 10_001]),
+            (101_005, [11_002, 11_001]),
+            (200_000, [20_002, 20_001]),
+        ] {
             let mut noop = BatchBuilder::default();
             noop.push(0, Some(&coreline_registry::records::noop().key), None);
             let all = [batch(0, 0, 7), noop.build(Offset(1), LeaderEpoch(epoch))];

@@ -31,6 +31,7 @@ use crate::records::{self, HighestId, Key, Release, SchemaValue, SharedFrom, Sub
 use crate::schema::SchemaId;
 use crate::state::Definition;
 use crate::subject;
+use coreline_formats::ids::{LEADER_EPOCHS_OF_LOST_SCHEMAS, LEADER_EPOCHS_OF_RESTORE};
 use coreline_formats::log::local_schema_logs::RANGES;
 use coreline_formats::log::schema_ids::RegistryTrouble;
 use serde_json::Map;
@@ -47,6 +48,8 @@ const ROUND: i32 = RANGES.end * BLOCK;
 const GAP: i32 = 50_000;
 /// The ids that are left unused after each restore.
 const SKIPPED_BY_RESTORE: i32 = 10_000;
+/// The ids that are left unused after each unclean election.
+const SKIPPED_BY_ELECTION: i32 = 1000;
 const _: () = assert!(RANGES.end.checked_mul(IDS).is_some() && RANGES.start * BLOCK > GAP);
 
 /// The topic that has a record. A lower one overrides a higher one.
@@ -292,10 +295,16 @@ impl Registry {
         SchemaId(local.range_ids.get(subject::context_of(within)).copied().unwrap_or(local.range * IDS))
     }
 
-    /// Leaves ids unused after the cluster was restored this many times: the lost cluster has gone on after its backup, and
-    /// producers remember the ids that it has given. Call it at this place of the log that takes changes.
-    pub fn note_restores(&mut self, restores: i32) {
-        let count = restores.saturating_mul(SKIPPED_BY_RESTORE);
+    /// Leaves ids unused if the leader epochs of two consecutive batches show restores or unclean elections between them:
+    /// producers remember the ids in the records that these have lost. Call it at this place of the log that takes changes.
+    pub fn note_leader_epochs(&mut self, before: i32, next: i32) {
+        let elections_in = |epoch: i32| epoch % LEADER_EPOCHS_OF_RESTORE / LEADER_EPOCHS_OF_LOST_SCHEMAS;
+        let restores = next / LEADER_EPOCHS_OF_RESTORE - before / LEADER_EPOCHS_OF_RESTORE;
+        let elections = elections_in(next) - elections_in(before);
+        let count = restores.max(0) * SKIPPED_BY_RESTORE + elections.max(0) * SKIPPED_BY_ELECTION;
+        if count == 0 {
+            return;
+        }
         for context in self.contexts.clone().iter().map(|context| &**context).chain([subject::DEFAULT]) {
             self.skip_ids_in(context, count);
         }
@@ -329,7 +338,8 @@ impl Registry {
         };
         // After an import of this cluster's schemas, the source continues in this range. Steps keep most ids consecutive.
         let source = local.source_ids.get(subject::context_of(within)).filter(|id| **id / IDS == local.range);
-        let next = highest.max(source.map_or(0, |id| (id / GAP + 2) * GAP)) + 1;
+        let highest = highest.max((local.range * IDS).saturating_add(self.skipped_in_new_contexts));
+        let next = highest.max(source.map_or(0, |id| (id / GAP + 2) * GAP)).checked_add(1)?;
         (next / IDS == local.range).then_some(SchemaId(next))
     }
 

@@ -78,7 +78,7 @@ pub struct Registry {
     /// Versions whose records are not understood. A new version with such a number would make compaction delete the record.
     pub(super) skipped: BTreeSet<SubjectVersion>,
     pub(super) unreadable: Unreadable,
-    /// What [restores](Self::note_restores) leave unused in contexts that their backups did not have.
+    /// What [losses](Self::note_leader_epochs) leave unused in contexts of which no record is left.
     skipped_in_new_contexts: i32,
     /// Other bytes that stand for a key in the topic: some registries order the fields differently. Compaction does not
     /// know that they are the same key, so that each must be deleted.

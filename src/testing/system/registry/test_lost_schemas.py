@@ -6,7 +6,7 @@ import re
 import pytest
 import requests
 
-from harness.nodes import attempt, until
+from harness.nodes import BINARY, attempt, until
 
 
 def address(node):
@@ -41,4 +41,7 @@ def test_the_registry_reads_anew_after_an_unclean_election(cluster):
     elect = ("kafka-leader-election", "--bootstrap-server", cluster.address(3), "--election-type", "unclean", "--topic", "_schemas", "--partition", 0)
     until("node 2 leads", lambda: attempt(*elect).returncode == 0 and partition()["leader"] == 2)
     until("node 3 has forgotten the lost schema", lambda: status_of_id(cluster, 3, 2) == 404)
-    assert until("a registration", lambda: register(cluster, 3, "new", "string")) == 3
+    # The command has a registry of its own, which has never seen the lost id, like a node after a restart.
+    words = ("schema", "register", "new", "-", "--json", "--bootstrap-server", cluster.address(3))
+    assert json.loads(until("a registration", lambda: attempt(BINARY, *words, input='"string"').stdout))["id"] == 1002
+    assert until("a registration", lambda: register(cluster, 3, "next", "double")) == 1003

@@ -1,9 +1,13 @@
-"""A restored cluster must not give the id of a schema that is newer than its backup to another one: producers remember it."""
+"""A restored cluster must not give the id of a schema that is newer than its backup to another one: producers remember it.
 
-# tests: rotating
+With --empty, the backup has no `_schemas`.
+"""
+
+# tests: rotating; rotating --empty
 
 import json
 import shutil
+import sys
 
 from harness.nodes import BINARY, run
 from harness.cases.three_nodes import finish
@@ -17,7 +21,8 @@ def register(kind):
 
 with single(*BACKUPS) as cluster:
     cluster.begin()
-    kept = register("int")
+    cluster.create("orders", [[1]])
+    kept = None if "--empty" in sys.argv else register("int")
     after_backups(cluster, 2)
     cluster.stop(1), cluster.configure("coreline.backup.interval.ms=0"), cluster.start(1)
     lost = register("long")
@@ -26,4 +31,4 @@ with single(*BACKUPS) as cluster:
     run(BINARY, "restore", "--config", cluster[1].config, "--execute", "--force")
     cluster.start(1)
     ids = [kept, lost, register("int"), register("string"), register("double")]
-finish(ids == [1, 2, 1, 10_002, 10_003], f"the ids are {ids}")
+finish(ids == ([1, 2, 1, 10_002, 10_003] if kept else [None, 1, 10_001, 10_002, 10_003]), f"the ids are {ids}")
