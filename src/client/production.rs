@@ -9,6 +9,7 @@ use super::{ClusterAccess, check_code, grouped, str_bytes};
 use coreline_config::{AUTHORIZER_KEY, Source, backup, deletion, racks, tiering};
 use coreline_connection::Client;
 use coreline_security::{certificate_expiry, keyring};
+use coreline_tiering::rehearsal::production_of;
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
@@ -313,7 +314,7 @@ fn nodes(status: &Status) -> Vec<Finding> {
 }
 
 fn backups(status: &Status, facts: &Facts) -> Vec<Finding> {
-    if status.cluster_id.starts_with("rehearsal-") && status.cluster_id.contains("-of-") {
+    if production_of(&status.cluster_id).is_some() {
         return vec![finding(
             "a rehearsal takes no backups",
             "coreline restore --config server.properties  # without --rehearse",
