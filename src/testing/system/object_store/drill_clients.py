@@ -148,6 +148,13 @@ def consume(consumer: Consumer) -> list[Message]:
     messages = consumer.consume(50, 0.05)
     errors = [error for message in messages if (error := message.error())]
     assert not any(error.fatal() or error.code() == KafkaError._FATAL for error in errors), errors
+    for error in errors:
+        print(f"a consumer reports: {error}", flush=True)
+    # If the coordinator moves between an assignment and its OffsetFetch, librdkafka 2.16 reports that once, and never fetches
+    # those partitions until they are assigned again.
+    if any("Failed to fetch committed offset" in (error.str() or "") for error in errors):
+        rewind(consumer)
+        return []
     return [message for message in messages if not message.error()]
 
 
