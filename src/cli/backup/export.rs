@@ -215,6 +215,12 @@ pub(super) async fn run(args: &ExportArgs) -> Result<String, String> {
     let (choice, (objects, size)) = loop {
         let head = read_head().await?;
         let (choice, backup) = Choice::make(&export.from.archive, &head, &args.selection).await?;
+        if let Some(loss) = choice.losses.first() {
+            return Err(format!(
+                "the export would lack {loss}. To export that one, add --backup {}",
+                choice.latest.index
+            ));
+        }
         if let Some(newer) = earlier.as_ref().and_then(|head| head.latest).filter(|it| it.index > choice.latest.index) {
             return Err(of_target(format!("it has a newer export, of {}. Use another prefix", when(newer.time_ms))));
         }

@@ -79,8 +79,10 @@ pub(crate) fn parse_point(text: &str) -> Result<i64, String> {
 pub(crate) struct Choice {
     /// Its time is 0 if that is not known.
     pub(crate) latest: Latest,
-    /// Why it is not the newest one.
+    /// What else the operator should know about it.
     pub(crate) warning: Option<String>,
+    /// The newer records that are given up with this choice, although no flag has made it.
+    pub(crate) losses: Vec<String>,
     /// The topics to leave out.
     pub(crate) deleted: Vec<TopicId>,
     /// True if topics and tiered records that were deleted after the backup come back.
@@ -143,7 +145,7 @@ impl Choice {
         } else {
             deleted.extend(&head.deleted);
         }
-        Self { latest, warning, deleted: deleted.into_iter().collect(), is_point_in_time }
+        Self { latest, warning, losses: Vec::new(), deleted: deleted.into_iter().collect(), is_point_in_time }
     }
 
     /// Returns the offset to which the log start of a tiered partition goes back, if it does.
@@ -175,9 +177,11 @@ impl Choice {
             Err(why) => {
                 let earlier = earlier_backup(archive, &archive.names().await?, |_| true).await?;
                 let (latest, backup) = earlier.ok_or_else(|| format!("{why}, and there is no earlier backup"))?;
-                let warning =
-                    format!("{why}, so this is an earlier backup. It may have topics that were deleted since");
-                Ok((Self::new(head, selection, (latest, &backup), Some(warning)), backup))
+                let losses = vec![format!(
+                    "all that is newer than backup {}, which may have topics that were deleted since: {why}",
+                    latest.index
+                )];
+                Ok((Self { losses, ..Self::new(head, selection, (latest, &backup), None) }, backup))
             }
         }
     }

@@ -83,7 +83,7 @@ pub(crate) struct RestoreArgs {
     #[arg(long)]
     execute: bool,
     /// Begin even if the old cluster may still be running, a restore to other nodes has begun, or a rehearsal has an address of production.
-    /// With --topic: even if the new name lacks denials of the old one, or a running group subscribes to it.
+    /// With --topic: even if the new name lacks denials of the old one, a running group subscribes to it, or a group refuses its position.
     #[arg(long)]
     force: bool,
     /// Continue without records that are corrupt or missing. Transactions may then be restored in part. Also
@@ -185,7 +185,14 @@ impl Restore {
     ) -> Result<Self, String> {
         let node = BrokerId(config.node_id);
         let (mut head, version) = archive.head().await?.ok_or(NO_BACKUP)?;
-        let (choice, backup) = Choice::make(archive, &head, selection).await?;
+        let (mut choice, backup) = Choice::make(archive, &head, selection).await?;
+        // Unlike a rehearsal, this discards the partial backup.
+        if let Some(partial) = head.additions.partial.filter(|_| !selection.is_given()) {
+            choice.losses.push(format!(
+                "the newer records in the partial backup. Choose it with --backup {}, or the complete one with --backup {}",
+                partial.index, choice.latest.index
+            ));
+        }
         let old = backup.image()?;
         let is_same = head.latest == Some(choice.latest) && head.additions.is_point_in_time == choice.is_point_in_time;
         let joined = head.plan_to_join(nodes, node).filter(|_| is_same);

@@ -97,6 +97,7 @@ impl Survey {
                 .warnings
                 .push(format!("the backup of {time} has all its objects. To restore that one, add --backup {name}"));
         }
+        survey.losses.extend(choice.losses.clone());
         survey.warnings.extend(choice.warning.clone());
         match &backup.details {
             Some(details) => {

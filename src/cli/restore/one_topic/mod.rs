@@ -222,7 +222,8 @@ pub(super) async fn run(
     let fewer = (new.shape.1 < had_replicas)
         .then(|| format!("the topic had {had_replicas} replicas, but the cluster has fewer brokers"));
     let mut warnings = namesakes.clone();
-    warnings.extend([choice.warning.clone(), fewer, unread, missing.clone()].into_iter().flatten());
+    warnings.extend(choice.losses.iter().map(|loss| format!("this lacks {loss}")));
+    warnings.extend([choice.warning.clone(), fewer, unread.clone(), missing.clone()].into_iter().flatten());
     let had_name = topic.trashed.as_ref().map_or(&topic.name, |trashed| &trashed.name);
     let lost_denials = denials::lost(&access, (had_name, to), old.security.acls.iter()).unwrap_or_else(|why| vec![why]);
     let mut objections = Vec::from_iter(
@@ -247,8 +248,13 @@ pub(super) async fn run(
         }
         return Ok(());
     }
-    if sources.iter().any(|source| !source.losses.is_empty()) && !args.accept_loss {
+    let loses_records = !choice.losses.is_empty() || sources.iter().any(|source| !source.losses.is_empty());
+    if loses_records && !args.accept_loss {
         return Err(super::WOULD_LOSE.to_owned());
+    }
+    // A group without a position skips its backlog by default.
+    if let Some(unread) = unread.filter(|_| !args.accept_loss) {
+        return Err(refusal(&unread, &["--accept-loss"]));
     }
     if !namesakes.is_empty() {
         let what = "this restores the newest of several topics with this name, and the plan names the others";
@@ -263,10 +269,10 @@ pub(super) async fn run(
     if !plan.expiry.warnings.is_empty() && !args.accept_loss {
         return Err(refusal(&plan.expiry.warnings.join("; "), &["--accept-loss"]));
     }
-    if args.dry_run.is_on { Ok(()) } else { carry_out(&plan, target, args.accept_loss).await }
+    if args.dry_run.is_on { Ok(()) } else { carry_out(&plan, target, args).await }
 }
 
-async fn carry_out(plan: &TopicPlan<'_>, mut target: Target, accepts_loss: bool) -> Result<(), String> {
+async fn carry_out(plan: &TopicPlan<'_>, mut target: Target, args: &RestoreArgs) -> Result<(), String> {
     let TopicPlan { new, to, .. } = plan;
     if new.begun.is_none() {
         target.create(new.shape, &new.settings, Mode::Apply)?;
@@ -275,10 +281,18 @@ async fn carry_out(plan: &TopicPlan<'_>, mut target: Target, accepts_loss: bool)
     }
     let fill = async {
         if new.awaits_positions() {
-            target.set_positions(plan.positions)?.iter().for_each(|(position, why)| note_refused(position, to, why));
+            let refused = target.set_positions(plan.positions)?;
+            if let Some((Position { group, .. }, why)) = refused.first().filter(|_| !args.force) {
+                return Err(format!(
+                    "the position of group {} cannot be set: {}. Stop its consumers, or add --force to go on without it",
+                    printable(group),
+                    why.trim_end_matches('.')
+                ));
+            }
+            refused.iter().for_each(|(position, why)| note_refused(position, to, why));
             target.mark(Some(&new.mark))?;
         }
-        copy::partitions(&target, plan.sources, accepts_loss).await?;
+        copy::partitions(&target, plan.sources, args.accept_loss).await?;
         target.mark(None)
     };
     let to = printable(to);

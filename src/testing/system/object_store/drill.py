@@ -137,7 +137,7 @@ def advance(applications: list[Application], steps: int) -> None:
         until(f"{type(application).__name__} has advanced to step {goal}", functools.partial(has_reached, application, goal))
 
 
-def corrupt_restore(cluster: BackedUp, store: Directory) -> None:
+def corrupt_restore(cluster: BackedUp, store: Directory, chosen: list[str]) -> None:
     """A corrupt chunk interrupts the restore, and a missing one is in the plan."""
     # The store also has chunks that only other backups need.
     for file in sorted((file for file in (store.path / "backup").glob("*/*") if b"event0" in file.read_bytes()), reverse=True):
@@ -147,7 +147,7 @@ def corrupt_restore(cluster: BackedUp, store: Directory) -> None:
             break
         file.write_bytes(intact)
     assert not file.exists(), "no plan has noticed a missing chunk"
-    refused(cluster.restore(1, "--execute", "--force"), "add --accept-loss")
+    refused(cluster.restore(1, "--execute", "--force", *chosen), "add --accept-loss")
     refused(attempt(BINARY, "backup", "list", "--config", cluster[1].config), file.name)
     head = (store.path / "backup/head").rename(store.path / "head")
     refused(attempt(BINARY, "backup", "list", "--config", cluster[1].config), "backup/head is missing")
@@ -155,7 +155,7 @@ def corrupt_restore(cluster: BackedUp, store: Directory) -> None:
     # A pack may also have chunks that this backup or this node does not need.
     file.write_bytes(bytes(byte ^ 1 for byte in intact))
     refused(attempt(BINARY, "tier", "verify", "--config", cluster[1].config), file.name)
-    refused(cluster.restore(1, "--execute", "--force"), f"{file.name} in the object store is corrupt")
+    refused(cluster.restore(1, "--execute", "--force", *chosen), f"{file.name} in the object store is corrupt")
     refused(attempt(BINARY, "start", "--config", cluster[1].config), "coreline restore")
     file.write_bytes(intact)
 
@@ -214,7 +214,9 @@ def main(store: Directory | S3) -> None:
     assert states.count("complete") == 1 and "kept" in states and states[-1] == "partial", listed
     assert any(backup["writes"] for backup in listed["backups"]) and listed["requests_per_month"] > 4 * 30 * 86_400_000 / 300, listed
     assert time.time() - backup_time - 0.01 <= cluster.backup_age() <= time.time() - backup_time + 0.01
-    refused(cluster.restore(1, "--execute", "--force"), "expected a new or an empty directory")
+    refused(cluster.restore(1, "--execute", "--force"), "LOST: the newer records in the partial backup")
+    chosen = ["--backup", listed["backups"][states.index("complete")]["name"]]
+    refused(cluster.restore(1, "--execute", "--force", *chosen), "expected a new or an empty directory")
     advance(applications, 5)
     cluster.kill(1, 2)
     for node in cluster.nodes.values():
@@ -223,9 +225,9 @@ def main(store: Directory | S3) -> None:
     step("restore")
     print(cluster.restore(1).stdout if IS_LONG else "", end="")
     if isinstance(store, Directory):
-        corrupt_restore(cluster, store)
+        corrupt_restore(cluster, store, chosen)
     until("the old cluster counts as dead", lambda: not json.loads(cluster.restore(1, "--json").stdout)["warning"])
-    cluster.restore_all()
+    cluster.restore_all(*chosen)
     assert "already restored" in cluster.restore(2, "--execute").stderr
     assert sum(file.stat().st_size for file in HOME.glob("node1/0/history-0/*.log")) < 1000, "old records were downloaded"
     cluster.begin()

@@ -47,6 +47,7 @@ with Cluster(*ONE, "remote.log.manager.task.interval.ms=500", "coreline.backup.i
         path.unlink()
     plan = run(BINARY, "restore", "--config", file, "--execute", "--force", "--accept-loss")
     print(plan)
+    assert "LOST: all that is newer than backup" in plan
     cluster.spawn(1)
     assert wait_for(lambda: cluster.health(1, "ready") == 200, 30)
     assert cluster.produce("orders", [0], 100) + cluster.produce("history", [0], 100) == 2
