@@ -186,13 +186,6 @@ impl Restore {
         let node = BrokerId(config.node_id);
         let (mut head, version) = archive.head().await?.ok_or(NO_BACKUP)?;
         let (mut choice, backup) = Choice::make(archive, &head, selection).await?;
-        // Unlike a rehearsal, this discards the partial backup.
-        if let Some(partial) = head.additions.partial.filter(|_| !selection.is_given()) {
-            choice.losses.push(format!(
-                "the newer records in the partial backup. Choose it with --backup {}, or the complete one with --backup {}",
-                partial.index, choice.latest.index
-            ));
-        }
         let old = backup.image()?;
         let is_same = head.latest == Some(choice.latest) && head.additions.is_point_in_time == choice.is_point_in_time;
         let joined = head.plan_to_join(nodes, node).filter(|_| is_same);
@@ -210,6 +203,13 @@ impl Restore {
                          restored from. Do not restore this node: run `coreline storage format` with the cluster id {}, \
                          and start it. It copies its replicas from the other nodes",
                         printable(&old.cluster_id)
+                    ));
+                }
+                // Unlike a rehearsal, this discards the partial backup.
+                if let Some(partial) = head.additions.partial.filter(|_| !selection.is_given()) {
+                    choice.losses.push(format!(
+                        "the newer records in the partial backup. Choose it with --backup {}, or the complete one with --backup {}",
+                        partial.index, choice.latest.index
                     ));
                 }
                 let (obstacle, random) = (head.obstacle(now_ms()), u128::from_be_bytes(random_bytes()) as u64);
