@@ -235,7 +235,7 @@ impl Acls {
 
     /// Returns the ACLs that are for a client's groups. `Group:*` is for each client that has one. Unless groups are
     /// enabled and one of these rules is for a group, it returns `None` before it looks anything up. A client whose groups
-    /// are unknown gets the denials of all groups.
+    /// are unknown or incomplete gets the denials of all groups.
     fn for_groups_of<'a>(&'a self, rules: &'a Rules, client: Client<'a>) -> Option<impl Iterator<Item = &'a Acl>> {
         if !self.roles.are_enabled() || rules.last()?.0 < GROUP_BIT {
             return None;
@@ -243,6 +243,7 @@ impl Acls {
         let of_groups = &rules[rules.partition_point(|(hash, _)| *hash < GROUP_BIT)..];
         let roles = self.roles.of(client.principal);
         let (claimed, possible): (&Groups, &[HashedRule]) = match self.roles.current(client.groups) {
+            Some(claimed) if claimed.are_incomplete() => (claimed, of_groups),
             Some(claimed) => (claimed, &[]),
             None => (&NO_GROUPS, of_groups),
         };
@@ -683,6 +684,17 @@ mod tests {
             assert_eq!(["a", "b", "c"].map(may), expected, "{read_from:?} under {claim:?}");
             assert_eq!(acls.is_member(client, &Principal::group("staff")), expected[0]);
         }
+    }
+
+    #[test]
+    fn incomplete_groups_allow_and_escape_no_denial() {
+        let rules = ["allow Group:staff READ a *", "allow Group:staff READ b *", "deny Group:interns READ b *"];
+        let (mut acls, alice) = (all(&rules.map(acl)), Principal::user("alice"));
+        acls.roles_mut().configure(crate::roles::ENABLE, Some("true"));
+        let groups = ["staff"].iter().collect::<Groups>().with_claim(Some("groups")).incomplete();
+        let client = Client { principal: &alice, address: None, groups: &groups };
+        let decide = |topic| acls.decide(client, Operation::Read, (ResourceKind::Topic, topic));
+        assert_eq!(["a", "b"].map(decide), [Verdict::Allowed, Verdict::Denied]);
     }
 
     #[test]

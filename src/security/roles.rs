@@ -43,16 +43,20 @@ pub struct Groups {
     names: Option<Arc<[HashedName]>>,
     /// See [`Self::claim`].
     claim: Option<Arc<str>>,
+    /// See [`Self::incomplete`].
+    is_incomplete: bool,
 }
 
 #[derive(Serialize, Deserialize)]
 struct SerializedGroups {
     names: Vec<String>,
     claim: Option<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_incomplete: bool,
 }
 
 /// The empty set, for references to it.
-pub(crate) static NO_GROUPS: Groups = Groups { names: None, claim: None };
+pub(crate) static NO_GROUPS: Groups = Groups { names: None, claim: None, is_incomplete: false };
 
 fn hashed(name: &str) -> HashedName {
     (hash_of(GROUP, name), name.into())
@@ -62,7 +66,7 @@ impl Groups {
     fn of_hashed(mut all: Vec<HashedName>) -> Self {
         all.sort();
         all.dedup();
-        Self { names: (!all.is_empty()).then(|| all.into()), claim: None }
+        Self { names: (!all.is_empty()).then(|| all.into()), claim: None, is_incomplete: false }
     }
 
     /// Returns the groups of a credential from which none could be read. They allow nothing, and the denials of all groups apply.
@@ -73,6 +77,19 @@ impl Groups {
     /// Returns true for [`Self::unknown`].
     pub fn are_unknown(&self) -> bool {
         self.is_empty() && self.claim() == Some("")
+    }
+
+    /// Returns the same set for a user who may be in further groups. It allows as before, and the denials of all groups apply.
+    ///
+    /// Only sessions of the console have such a set. A delegation token could not store it.
+    #[must_use]
+    pub fn incomplete(self) -> Self {
+        if self.is_empty() { Self::unknown() } else { Self { is_incomplete: true, ..self } }
+    }
+
+    /// Returns true for a set from [`Self::incomplete`] that has a group.
+    pub const fn are_incomplete(&self) -> bool {
+        self.is_incomplete
     }
 
     pub(crate) fn hashed(&self) -> &[HashedName] {
@@ -146,14 +163,18 @@ impl From<Vec<String>> for Groups {
 }
 
 impl From<SerializedGroups> for Groups {
-    fn from(SerializedGroups { names, claim }: SerializedGroups) -> Self {
-        Self::from(names).with_claim(claim.as_deref())
+    fn from(SerializedGroups { names, claim, is_incomplete }: SerializedGroups) -> Self {
+        Self { is_incomplete, ..Self::from(names).with_claim(claim.as_deref()) }
     }
 }
 
 impl From<Groups> for SerializedGroups {
     fn from(groups: Groups) -> Self {
-        Self { names: groups.names().map(str::to_owned).collect(), claim: groups.claim().map(str::to_owned) }
+        Self {
+            names: groups.names().map(str::to_owned).collect(),
+            claim: groups.claim().map(str::to_owned),
+            is_incomplete: groups.is_incomplete,
+        }
     }
 }
 
@@ -236,7 +257,8 @@ impl Roles {
     /// Returns the groups that the claims of a verified token name. Every way to authenticate with a token gets the
     /// [groups of its identity](crate::Identity::groups) here.
     ///
-    /// The claim is read even while groups are disabled, so that enabling them also covers open connections.
+    /// The claim is read even while groups are disabled, so that enabling them also covers open connections. Without the claim,
+    /// the groups are [unknown](Groups::unknown): its name may be wrong, or the client may have asked the provider to leave it out.
     ///
     /// # Errors
     /// Groups are enabled, and the claim cannot be read in full. Refuse the client: a missing group could be a denied one.
@@ -244,12 +266,12 @@ impl Roles {
         match read_claim(claims, self.claim()) {
             Err(why) if self.is_enabled => Err(format!("its claim {} ({CLAIM}) {why}", self.claim())),
             Err(_) => Ok(Groups::unknown()),
+            Ok(_) if find_claim(claims, self.claim()).is_none_or(Value::is_null) => Ok(Groups::unknown()),
             Ok(groups) => Ok(groups.with_claim(Some(self.claim()))),
         }
     }
 
-    /// Returns true if groups are enabled and come from a claim that a token does not have. [`Self::groups_in`] then finds none,
-    /// which is right only if the provider omits the claim for users without groups.
+    /// Returns true if groups are enabled and come from a claim that a token does not have.
     pub fn is_claim_missing(&self, claims: &Map<String, Value>) -> bool {
         let name = self.claim();
         self.is_enabled
@@ -345,11 +367,10 @@ mod tests {
     #[test]
     fn groups_are_read_as_identity_providers_send_them() {
         let url = "https://example.org/groups";
-        let table: [(Option<&str>, Value, &[&str]); 8] = [
+        let table: [(Option<&str>, Value, &[&str]); 7] = [
             (None, json!({ "groups": ["b", "a", "b"] }), &["a", "b"]),
             (None, json!({ "groups": "a, b" }), &["a, b"]),
-            (None, json!({ "groups": null }), &[]),
-            (None, json!({ "roles": ["a"] }), &[]),
+            (None, json!({ "groups": [] }), &[]),
             (Some(""), json!({ "groups": ["a"], "": ["b"] }), &[]),
             (Some("realm_access.roles"), json!({ "realm_access": { "roles": ["a"] }, "groups": ["b"] }), &["a"]),
             (Some(url), json!({ "https://example.org/groups": ["a"] }), &["a"]),
@@ -362,6 +383,15 @@ mod tests {
                 [Ok(expected.clone()), Ok(expected)],
                 "{claims}"
             );
+        }
+    }
+
+    #[test]
+    fn a_token_without_the_claim_has_unknown_groups() {
+        for claims in [json!({ "groups": null }), json!({ "roles": ["a"] })] {
+            for is_enabled in [true, false] {
+                assert_eq!(read(is_enabled, None, &claims), Ok(Groups::unknown()), "{claims}");
+            }
         }
     }
 
@@ -439,7 +469,9 @@ mod tests {
         fn groups_survive_encoding(names in prop::collection::vec(".{0,9}", 0..5), claim: Option<String>, bytes: Vec<u8>) {
             let groups = names.iter().collect::<Groups>().with_claim(claim.as_deref());
             prop_assert!(names.iter().all(|name| groups.contains(name)));
-            prop_assert_eq!(Groups::decode(&groups.encode()), Ok(groups));
+            for groups in [groups.clone().incomplete(), groups] {
+                prop_assert_eq!(Groups::decode(&groups.encode()), Ok(groups));
+            }
             let _ = Groups::decode(&bytes);
         }
     }

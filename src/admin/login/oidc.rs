@@ -184,6 +184,6 @@ pub fn fuzz_single_sign_on(data: &[u8]) {
     }
     let _ = user_info_in(data, &Claims::new());
     let (key, text) = (hmac::Key::new(hmac::HMAC_SHA256, b"key"), String::from_utf8_lossy(data));
-    let _ = (unverified_claims(&text), scopes::Granted::new(Some(&text)).of("email"));
+    let _ = (unverified_claims(&text), scopes::unconfirmed("email", &text));
     assert!(Attempts { key: &key, node: 1 }.resume(Some("cookie"), &text, 0).is_err(), "no login has begun");
 }

@@ -1,5 +1,4 @@
-//! Warns of access tokens without the claim for groups. Their users count as members of no group, because many providers omit an
-//! empty claim. If the claim's name is wrong instead, no denial for a group reaches anybody, and only this warning shows it.
+//! Warns of access tokens without the claim for groups. Their users get the denials of all groups, and this warning says why.
 
 use coreline_security::oauth::AccessToken;
 use coreline_security::roles::{CLAIM, Roles};
@@ -43,8 +42,8 @@ impl MissingClaimLog {
         if self.0.lock().unwrap_or_else(PoisonError::into_inner).is_due(claim, &user, now_ms) {
             tracing::warn!(
                 user = user.as_str(),
-                "the access token has no claim {claim}, so ACLs for the provider's groups, including denials, do not \
-                 apply to this user; if the user has groups, check {CLAIM}"
+                "the access token has no claim {claim}, so the denials of all groups apply to this user; check {CLAIM}, or \
+                 have the provider send an empty claim for users without groups"
             );
         }
     }

@@ -9,6 +9,8 @@ use coreline_cluster::controller::required_levels::RELEASE;
 use coreline_config::{BrokerConfig, DynamicValues, METRICS_TOKEN, deletion};
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_formats::protocol::topic_name::STATE_TOPIC;
+use coreline_security::acl_binding::Permission;
+use coreline_security::roles::CLAIM;
 use coreline_security::{Mechanism, acl_mistakes, keyring};
 use std::os::unix::fs::PermissionsExt;
 
@@ -37,6 +39,7 @@ pub(super) fn changes(config: &BrokerConfig, facts: &ClusterFacts) -> Vec<String
         metrics(config),
         deleted_users(config),
         mapping_rules(config),
+        denied_groups(facts),
         single_sign_on(config),
         open_directories(config),
         Some(FOR_ALL.to_owned()),
@@ -167,9 +170,18 @@ fn mapping_rules(config: &BrokerConfig) -> Option<String> {
     ))
 }
 
+fn denied_groups(facts: &ClusterFacts) -> Option<String> {
+    facts.acls.iter().any(|acl| acl.permission == Permission::Deny && acl.principal.is_group()).then(|| {
+        format!(
+            "a user whose token lacks the claim of {CLAIM} gets the denials of all groups; have the provider always send it, or \
+             make that setting empty if tokens never have groups"
+        )
+    })
+}
+
 fn single_sign_on(config: &BrokerConfig) -> Option<String> {
-    let groups = "a console user has the groups of the ID token, UserInfo and the access token together; remove scopes that the \
-                  provider never grants from coreline.http.oidc.scopes, and release the groups with one scope";
+    let groups = "a console user has the groups of the ID token, UserInfo and the access token together, and the denials of all \
+                  groups unless the provider confirms each of coreline.http.oidc.scopes, and its UserInfo endpoint responds";
     let email = ". A login needs the claim email_verified; without it, choose another coreline.http.oidc.user.claim";
     config.oidc().map(|oidc| groups.to_owned() + if oidc.user_claim == "email" { email } else { "" })
 }

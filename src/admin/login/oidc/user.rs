@@ -1,14 +1,11 @@
 //! Reads the name and the groups of a user from what the identity provider has sent. No I/O.
 //!
 //! The groups are all that the ID token, the UserInfo endpoint and the access token name. The last is the only place where Keycloak
-//! puts roles by default. They are [unknown](Groups::unknown) if there is a sign of more: a withheld scope, or an access token
-//! that cannot be used. If no source has the claim, the node warns, and the user has:
-//!
-//! - no groups, if the provider has kept nothing back. Many providers omit an empty claim.
-//! - unknown groups, and so the denials of all groups, in every other case.
+//! puts roles by default. They are [incomplete](Groups::incomplete) if there could be more: a scope is not confirmed, a source
+//! cannot be used, or none has the claim.
 
 use super::messages::{AccessClaims, Claims};
-use super::scopes::{Grant, Granted};
+use super::scopes::unconfirmed;
 use coreline_config::OidcSettings;
 use coreline_security::Groups;
 use coreline_security::roles::{CLAIM, GROUPS_MAX, Roles};
@@ -62,12 +59,6 @@ impl Evidence<'_> {
 
     fn claim(&self, name: &str) -> Option<&Value> {
         self.identity_claims().find_map(|claims| claims.get(name))
-    }
-
-    /// Amazon Cognito names the scopes only in the access token.
-    fn granted(&self) -> Granted<'_> {
-        let in_token = || self.verified_access_token()?.get("scope")?.as_str();
-        Granted::new(self.scope.as_deref().or_else(in_token))
     }
 
     fn uses_groups(&self) -> bool {
@@ -139,43 +130,31 @@ impl Evidence<'_> {
         }
         let mut sources =
             self.identity_claims().map(|claims| self.roles.groups_in(claims)).collect::<Result<Vec<_>, _>>()?;
-        let mut doubt = self.withheld_scope();
+        let mut doubt = self.unconfirmed_scope().or_else(|| self.refusal());
         match self.verified_access_token().map(|claims| self.roles.groups_in(claims)) {
             Some(Err(why)) => doubt = Some(format!("its access token cannot be read: {why}")),
             groups => sources.extend(groups.and_then(Result::ok)),
         }
-        let groups: Groups = sources.iter().flat_map(Groups::names).collect();
+        let claim = self.roles.claim();
+        let groups = sources.iter().flat_map(Groups::names).collect::<Groups>().with_claim(Some(claim));
         if groups.names().len() > GROUPS_MAX {
             return Err(format!("the user has {} groups; the limit is {GROUPS_MAX}", groups.names().len()));
         }
-        let has_claim = |claims: &Claims| !self.roles.is_claim_missing(claims);
-        // An access token may have an empty claim whatever the scopes are.
-        let has_response = !groups.is_empty() || self.identity_claims().any(has_claim);
-        let doubt = doubt
-            .or_else(|| self.foreign_groups(&groups))
-            .or_else(|| self.doubt_about_claim().filter(|_| !has_response));
-        let claim = self.roles.claim();
-        if let Some(doubt) = doubt {
-            let warning = format!(
-                "the denials of all groups apply to this session: the identity provider may not have named all groups in the \
-                 claim {claim} ({CLAIM}) of the ID token or UserInfo, and {doubt}"
-            );
-            return Ok((Groups::unknown(), Some(warning)));
-        }
-        let warning = (!has_response && !self.verified_access_token().is_some_and(has_claim)).then(|| {
-            format!(
-                "the identity provider has sent no claim {claim}, so ACLs for its groups, including denials, do not apply \
-                 to this session; if the user has groups, check {CLAIM} and coreline.http.oidc.scopes"
-            )
-        });
-        Ok((groups.with_claim(Some(claim)), warning))
+        let missing = sources.iter().all(Groups::are_unknown).then(|| format!("has sent no claim {claim}"));
+        let Some(doubt) = doubt.or_else(|| self.foreign_groups(&groups)).or(missing) else { return Ok((groups, None)) };
+        let warning = format!(
+            "the denials of all groups apply to this session: the identity provider may not have named all groups in the \
+             claim {claim} ({CLAIM}), and {doubt}"
+        );
+        Ok((groups.incomplete(), Some(warning)))
     }
 
     /// Describes a scope that the user may have removed. Some of the groups may come only with it.
-    fn withheld_scope(&self) -> Option<String> {
-        let granted = self.granted();
-        let withheld = self.settings.scope.split(' ').find(|scope| granted.of(scope) == Grant::Withheld);
-        withheld.or_else(|| granted.unstated_part(&self.settings.scope)).map(unconfirmed)
+    fn unconfirmed_scope(&self) -> Option<String> {
+        // Amazon Cognito names the scopes only in the access token.
+        let in_token = || self.verified_access_token()?.get("scope")?.as_str();
+        let scope = unconfirmed(&self.settings.scope, self.scope.as_deref().or_else(in_token).unwrap_or_default())?;
+        Some(format!("has not confirmed the scope {scope} of coreline.http.oidc.scopes"))
     }
 
     /// Describes an access token that proves nothing, but names other groups than those that are `known`.
@@ -185,15 +164,6 @@ impl Evidence<'_> {
         let why = "its access token has the claim, but not the signature, issuer and subject of the ID token";
         (!is_known).then(|| format!("{why}: have the provider add the claim to ID tokens"))
     }
-
-    /// Returns why the provider could have kept the claim back.
-    fn doubt_about_claim(&self) -> Option<String> {
-        self.refusal().or_else(|| self.granted().in_doubt(&self.settings.scope).map(unconfirmed))
-    }
-}
-
-fn unconfirmed(scope: &str) -> String {
-    format!("has not confirmed the scope {scope} of coreline.http.oidc.scopes")
 }
 
 #[cfg(test)]
@@ -236,40 +206,29 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_claim_keeps_all_denials_or_causes_a_warning() {
+    fn any_doubt_about_the_groups_keeps_all_denials() {
         for (login, expected, warning) in [
             (json!({"id": {"groups": ["a"]}, "info": {"groups": ["a", "b"]}, "access": {"groups": ["c"]}}), "abc", ""),
-            (json!({"id": {"groups": ["a"]}, "info": 401, "foreign": {"groups": ["a"]}}), "a", ""),
-            (json!({"id": {"groups": ["a"]}, "foreign": {"groups": ["b"]}}), "unknown", "add the claim to ID tokens"),
-            (json!({"id": {"groups": ["a"]}, "scope": "openid email"}), "unknown", "the scope groups"),
-            (json!({"id": {"groups": ["a"]}, "scope": null, "asked": "groups,teams"}), "unknown", "the scope groups"),
+            (json!({"id": {"groups": ["a"]}, "foreign": {"groups": ["a"]}}), "a", ""),
             (json!({"id": {"groups": null}, "info": {"groups": ["b"]}}), "b", ""),
             (json!({"id": {"groups": []}, "access": {"groups": ["c"]}}), "c", ""),
-            (json!({"info": 401, "access": {"groups": ["c"]}, "scope": null}), "c", ""),
-            (json!({"id": {"groups": []}, "scope": null}), "", ""),
-            (json!({}), "", "no claim groups"),
-            (json!({"scope": "openid https://www.googleapis.com/auth/userinfo.email groups"}), "", "no claim groups"),
+            (json!({"id": {"groups": []}, "foreign": {}}), "", ""),
             (json!({"access": {"groups": []}}), "", ""),
-            (json!({"scope": "openid EMAIL groups"}), "unknown", "the scope email"),
-            (json!({"scope": "openid email x,groups"}), "unknown", "the scope groups"),
-            (json!({"scope": "openid email", "access": {"groups": ["c"]}}), "unknown", "the scope groups"),
-            (json!({"info": 403, "access": {"groups": []}}), "unknown", "UserInfo endpoint cannot be used (403)"),
-            (json!({"scope": null, "access": {"groups": []}}), "unknown", "the scope email"),
-            (json!({"id": {"groups": []}, "foreign": {"groups": ["c"]}}), "unknown", "add the claim to ID tokens"),
-            (json!({"id": {"groups": []}, "access": {"groups": [7]}}), "unknown", "access token cannot be read"),
-            (json!({"scope": null, "access": {"scope": "openid email groups"}}), "", "no claim groups"),
-            (json!({"foreign": {}}), "", "no claim groups"),
-            (json!({"foreign": {"groups": ["c"]}}), "unknown", "add the claim to ID tokens"),
-            (json!({"info": 401}), "unknown", "UserInfo endpoint cannot be used (401)"),
-            (json!({"scope": null}), "unknown", "the scope email"),
-            (json!({"scope": "openid email"}), "unknown", "the scope groups"),
-            (json!({"id": {"groups": []}, "scope": "openid email"}), "unknown", "the scope groups"),
+            (json!({"scope": null, "access": {"scope": "openid email groups", "groups": ["c"]}}), "c", ""),
+            (json!({"id": {"groups": ["a"]}, "scope": null, "asked": "groups"}), "a", "the scope groups"),
+            (json!({"id": {"groups": ["a"]}, "scope": "openid email"}), "a", "the scope groups"),
+            (json!({"id": {"groups": ["a"]}, "info": 401}), "a", "UserInfo endpoint cannot be used (401)"),
+            (json!({"id": {"groups": ["a"]}, "foreign": {"groups": ["b"]}}), "a", "add the claim to ID tokens"),
+            (json!({"id": {"groups": []}, "scope": null}), "", "the scope email"),
+            (json!({"id": {"groups": []}, "access": {"groups": [7]}}), "", "access token cannot be read"),
+            (json!({"foreign": {"groups": ["c"]}}), "", "add the claim to ID tokens"),
+            (json!({}), "", "no claim groups"),
         ] {
             let user = with(&login, |evidence| evidence.user()).expect("admitted");
             let names: BTreeSet<&str> = user.groups.names().collect();
-            let groups = if user.groups.are_unknown() { "unknown".to_owned() } else { names.into_iter().collect() };
+            assert_eq!(names.into_iter().collect::<String>(), expected, "{login}");
+            assert_eq!(user.groups.are_unknown() || user.groups.are_incomplete(), !warning.is_empty(), "{login}");
             let logged = user.warning.unwrap_or_default();
-            assert_eq!(groups, expected, "{login}");
             assert!(logged.contains(warning) && logged.is_empty() == warning.is_empty(), "{login}: {logged}");
         }
     }

@@ -45,7 +45,7 @@ def secured(*settings, count=1):
 
 
 class User(rights.User):
-    """A user of one node, by Kafka's protocol and by HTTP. Its access token has these claims."""
+    """A user of one node, by Kafka's protocol and by HTTP. Its access token has these claims, and by default an empty one for groups."""
 
     def __init__(self, cluster, name, node=1, **claims):
         super().__init__(name)
@@ -53,7 +53,7 @@ class User(rights.User):
         self.session.trust_env = False
 
     def token(self):
-        parts = {"alg": "none"}, {"sub": self.name, "exp": int(time.time()) + 3600, **self.claims}
+        parts = {"alg": "none"}, {"sub": self.name, "exp": int(time.time()) + 3600, "groups": [], **self.claims}
         return "".join(base64.urlsafe_b64encode(json.dumps(part).encode()).decode().rstrip("=") + "." for part in parts)
 
     def open(self):

@@ -17,6 +17,8 @@ from harness.nodes import wait_for
 TOPICS = ("news", "orders", "salaries")
 # What a user reads. One whose groups are unknown reads as much as a contractor, and one who is not logged in reads nothing.
 STAFF, NO_GROUP, DENIED, NOTHING = "news orders salaries", "news orders", "news", ""
+# A member of staff who may be in further groups.
+DENIED_STAFF = "news salaries"
 
 
 class GuardedTopics:

@@ -33,7 +33,8 @@ def test_roles_and_the_logout_with_keycloak(guarded, programs, home):
     guarded.open()
     for claim in ("realm_access.roles", f"resource_access.{APPLICATION}.roles", "groups"):
         guarded.use_claim(claim)
-        for name, expected in {"alice": STAFF, "bob": DENIED, "carol": NO_GROUP}.items():
+        # Keycloak omits an empty claim, but gives each user the realm's default roles.
+        for name, expected in {"alice": STAFF, "bob": DENIED, "carol": NO_GROUP if claim == "realm_access.roles" else DENIED}.items():
             guarded.expect(f"{claim}, {name} in the console", guarded.in_console(keycloak.log_in(name)), expected)
             guarded.expect(f"{claim}, {name} as a Kafka client", guarded.by_kafka(keycloak.access_token(name)), expected)
     guarded.expect_warning("oidc:carol@example.org", "no claim groups")

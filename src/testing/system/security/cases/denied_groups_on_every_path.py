@@ -52,7 +52,7 @@ with secured(count=3) as cluster:
     expect("the SCRAM user is known", lambda: all(is_let_in(ScramUser(cluster, "eve", i)) for i in cluster.ids), True)
     by_role = [ScramUser(cluster, "eve", i) for i in cluster.ids]
     by_token = [User(cluster, "max", i, groups=["interns"]) for i in cluster.ids]
-    other, unreadable = User(cluster, "max", groups=["staff"]), User(cluster, "max", hasgroups=True)
+    other, unreadable = User(cluster, "max", groups=["staff"]), User(cluster, "max", groups=None, hasgroups=True)
 
     def see(users):
         return [user.sees("salaries") for user in users]

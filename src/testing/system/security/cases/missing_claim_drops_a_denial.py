@@ -1,4 +1,4 @@
-"""If the provider does not send the claim for groups, the node must name it in a warning: at a login, for a Kafka client, and for a bearer token.
+"""If the provider does not send the claim for groups, denials must apply, and a warning must name it: at a login, for a Kafka client, and for a bearer token.
 
 The provider calls its claim `roles`, and the cluster expects `groups`. A user with an empty claim causes no warning. With --control the names match.
 """
@@ -22,7 +22,7 @@ with GuardedTopics() as node:
     }
     for way, reads in ways.items():
         node.expect(f"{way}, an empty claim", reads(f"carol-{way}", {"groups": [], "roles": []}), NO_GROUP)
-        node.expect(f"{way}, a contractor", reads(f"bob-{way}", {"roles": ["contractors"]}), DENIED if CONTROL else NO_GROUP)
+        node.expect(f"{way}, a contractor", reads(f"bob-{way}", {"roles": ["contractors"]}), DENIED)
         if not CONTROL:
             node.expect_warning(f"bob-{way}", "no claim groups", "coreline.acl.groups.claim")
     node.expect("warnings about an empty claim", node.warnings("carol-", "claim"), 0)

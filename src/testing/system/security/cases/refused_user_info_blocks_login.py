@@ -8,7 +8,7 @@ Groups that the endpoint may have kept back are unknown, so all denials apply. W
 # tests: quick
 
 from harness.cases.three_nodes import CONTROL
-from system.security.guarded_topics import DENIED, NO_GROUP, STAFF, GuardedTopics
+from system.security.guarded_topics import DENIED, DENIED_STAFF, STAFF, GuardedTopics
 from system.security.identity_provider import Provider
 
 provider = Provider()
@@ -24,9 +24,9 @@ with GuardedTopics("coreline.http.oidc.user.claim=upn") as node:
     for status in (401, 403):
         provider.user_info_status = 200 if CONTROL else status
         # AD FS sends a single group as a string.
-        node.expect(f"{status}, a member of staff", node.in_console(log_in(upn="alice@example.org", groups="staff")), STAFF)
-        node.expect(f"{status}, a contractor", node.in_console(log_in(upn="bob@example.org", groups=["staff", "contractors"])), "news salaries")
-        node.expect(f"{status}, no groups", node.in_console(log_in(upn=f"carol-{status}@example.org")), NO_GROUP if CONTROL else DENIED)
+        node.expect(f"{status}, a member of staff", node.in_console(log_in(upn="alice@example.org", groups="staff")), STAFF if CONTROL else DENIED_STAFF)
+        node.expect(f"{status}, a contractor", node.in_console(log_in(upn="bob@example.org", groups=["staff", "contractors"])), DENIED_STAFF)
+        node.expect(f"{status}, no groups", node.in_console(log_in(upn=f"carol-{status}@example.org")), DENIED)
         if not CONTROL:
             node.expect_warning(f"carol-{status}", "the denials of all groups apply", f"HTTP status {status}")
         page = log_in(groups="staff").login

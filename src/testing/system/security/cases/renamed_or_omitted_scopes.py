@@ -8,7 +8,7 @@ The console names users by `email`. With --control the provider repeats the scop
 import json
 
 from harness.cases.three_nodes import CONTROL
-from system.security.guarded_topics import DENIED, NO_GROUP, NOTHING, STAFF, GuardedTopics
+from system.security.guarded_topics import DENIED, DENIED_STAFF, NO_GROUP, NOTHING, STAFF, GuardedTopics
 from system.security.identity_provider import Provider
 
 provider = Provider()
@@ -22,21 +22,21 @@ def as_google(scopes):
     return [f"https://www.googleapis.com/auth/userinfo.{scope}" if scope == "email" else scope for scope in scopes]
 
 
-# Whether it tells scopes, how it names them, and what a user without the claim reads. Without a list, that user could be a contractor.
+# Whether it tells scopes, how it names them, and whether that confirms them. Otherwise, any user could be a contractor.
 PROVIDERS = {
-    "renamed": (True, as_google, NO_GROUP),
-    "omitted": (False, list, DENIED),
-    "only those of an API": (True, lambda _: ["api://kafka/read"], DENIED),
+    "renamed": (True, as_google, True),
+    "omitted": (False, list, False),
+    "only those of an API": (True, lambda _: ["api://kafka/read"], False),
 }
 
 with GuardedTopics("coreline.http.oidc.user.claim=email") as node:
     node.cluster.configure(*provider.settings(node.console))
     node.open()
     for kind, how in PROVIDERS.items():
-        provider.tells_scope, provider.rename_scopes, without_claim = (True, list, NO_GROUP) if CONTROL else how
-        node.expect(f"{kind}, a member of staff", reads("alice", groups=["staff"]), STAFF)
-        node.expect(f"{kind}, an empty claim", reads("carol", groups=[]), NO_GROUP)
-        node.expect(f"{kind}, no claim", reads("carol"), without_claim)
+        provider.tells_scope, provider.rename_scopes, confirms = (True, list, True) if CONTROL else how
+        node.expect(f"{kind}, a member of staff", reads("alice", groups=["staff"]), STAFF if confirms else DENIED_STAFF)
+        node.expect(f"{kind}, an empty claim", reads("carol", groups=[]), NO_GROUP if confirms else DENIED)
+        node.expect(f"{kind}, no claim", reads("carol"), DENIED)
         node.expect(f"{kind}, a contractor", reads("bob", groups=["contractors"]), DENIED)
         for scope in ("openid email", "openid email my/groups"):
             node.expect(f"{kind}, a contractor who asks for {scope}", reads("bob", {"scope": scope}, groups=["contractors"]), DENIED)
@@ -45,5 +45,5 @@ with GuardedTopics("coreline.http.oidc.user.claim=email") as node:
     provider.tells_scope = CONTROL
     without_flag = {"scope": "openid groups", "claims": json.dumps({"id_token": {"email": None}})}
     node.expect("an unverified address without its flag", reads("eve", without_flag, email_verified=False), NOTHING)
-    node.expect("a verified address", reads("alice", email_verified=True, groups=["staff"]), STAFF)
+    node.expect("a verified address", reads("alice", email_verified=True, groups=["staff"]), STAFF if CONTROL else DENIED_STAFF)
     node.finish()

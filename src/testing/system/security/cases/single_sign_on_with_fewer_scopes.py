@@ -36,7 +36,8 @@ with secured("coreline.http.oidc.user.claim=email") as cluster:
     until("the denial applies", lambda: status("bob", groups=["contractors"]) == 403, 60)
     found = {
         "another group": (status("alice", groups=["staff"]), 200),
-        "no group": (status("carol"), 200),
+        "no group": (status("carol", groups=[]), 200),
+        "no claim": (status("carol"), 403),
         "a provider without the flag": (status("carol", email_verified=None), 401),
         "denied, without groups": (status("bob", {"scope": "openid email"}, groups=["contractors"]), 403),
         "the same on another topic": (status("bob", {"scope": "openid email"}, "news", groups=["contractors"]), 200),
@@ -47,7 +48,7 @@ with secured("coreline.http.oidc.user.claim=email") as cluster:
         ),
     }
     provider.tells_scope = False
-    found["untold scopes, another group"] = status("alice", groups=["staff"]), 200
+    found["untold scopes, another group"] = status("alice", groups=["staff"]), 403
     found["untold scopes, denied"] = status("bob", {"scope": "openid email"}, groups=["contractors"]), 403
     wrong = [f"{name}: status {got} instead of {expected}" for name, (got, expected) in found.items() if got != expected]
     finish(not wrong, "; ".join(wrong) or f"{len(found)} logins have the permissions of their accounts")
