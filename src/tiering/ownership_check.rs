@@ -242,7 +242,9 @@ impl<R: Runtime> Tiers<R> {
             let Some(refusal) = standing.refusal(me, self.bucket.cluster_id()) else {
                 return self.test_writes().await.map(|()| None);
             };
-            if standing == Standing::Elsewhere && self.options.has_tiered_topics {
+            // The first broker may have chosen the store alone, with a wrong mount. Its followers would delete what it uploads there.
+            let has_others = self.logs.electorate().is_some_and(|(_, brokers)| brokers > 1);
+            if standing == Standing::Elsewhere && (self.options.has_tiered_topics || has_others) {
                 return Ok(Some(refusal.to_string()));
             }
             if has_used || has_topics || !self.is_used().await? {

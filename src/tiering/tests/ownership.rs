@@ -247,6 +247,17 @@ fn a_broker_without_the_mount_neither_writes_nor_hides_anything() {
 }
 
 #[test]
+fn a_broker_that_sees_another_store_does_not_start_beside_others() {
+    let single = Single::new(0, [], small_options());
+    single.world.block_on(single.tiers.check()).expect("it is empty");
+    let second = Single { bucket: Rc::default(), ..single.join(&single.broker) }.restart();
+    let obstacle = || single.world.block_on(second.tiers.obstacle_to_start(true));
+    assert!(matches!(obstacle(), Err(TierError::Blocked { .. })), "a single broker serves its local records");
+    second.broker.electorate.set(Some((BrokerId(2), 2)));
+    assert!(matches!(obstacle(), Ok(Some(why)) if why.contains("mount the store")));
+}
+
+#[test]
 fn an_operator_can_move_a_cluster_to_another_store_and_the_first_then_counts_no_more() {
     let single = Single::new(0, [], small_options());
     single.world.block_on(single.tiers.check()).expect("it is empty");
