@@ -4,7 +4,7 @@
 use super::planner::settings;
 use crate::host::BalancerHost;
 use crate::move_rate_controller::{Counts, PERIOD, Pace, RATE_MAX};
-use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::default_replicas::GrowthWatch;
 use coreline_cluster::singleton_tasks;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::pace_moves::PaceMovesRequest;
@@ -14,12 +14,13 @@ use futures_util::future::{join, join_all};
 /// Paces moves whenever there is a task with such moves, and this broker runs the balancer. Never returns.
 pub(super) async fn run<H: BalancerHost>(host: &H) {
     let now = || host.runtime().now().since_start();
+    let mut growth = GrowthWatch::default();
     loop {
-        while !has_task(host, &host.image()) {
+        while !has_task(host, &mut growth) {
             host.image_changed().await;
         }
         let mut pace = Pace::new(now());
-        while has_task(host, &host.image()) {
+        while has_task(host, &mut growth) {
             // Boxed, because most nodes never need it.
             let (requests, ()) = Box::pin(join(exchange(host, pace.rate()), host.runtime().sleep(PERIOD))).await;
             let (percent, had_baseline) = (settings(host, &host.image()).latency_percent, pace.baseline().is_some());
@@ -38,8 +39,10 @@ pub(super) async fn run<H: BalancerHost>(host: &H) {
 }
 
 /// The task begins before the first move, which leaves time for the baseline.
-fn has_task<H: BalancerHost>(host: &H, image: &ClusterImage) -> bool {
-    image.balancing.has_paced_task() && singleton_tasks::runner(image) == Some(host.node_id())
+fn has_task<H: BalancerHost>(host: &H, growth: &mut GrowthWatch) -> bool {
+    let image = host.image();
+    singleton_tasks::runner(&image) == Some(host.node_id())
+        && (image.balancing.has_paced_task() || growth.finds_growth(&image))
 }
 
 /// Tells all active brokers the rate, and returns the requests of those that respond in time.

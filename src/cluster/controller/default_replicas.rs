@@ -15,7 +15,7 @@
 use super::image::{ClusterImage, PartitionImage};
 use super::replica_placement::candidates;
 use coreline_config::{Described, Source};
-use coreline_formats::ids::TopicId;
+use coreline_formats::ids::{BrokerId, TopicId};
 use uuid::Uuid;
 
 pub(super) const FACTOR: usize = 3;
@@ -50,6 +50,33 @@ pub(super) const fn follows_factor(topic: TopicId) -> bool {
 /// Returns true if a topic gets replicas on new brokers.
 pub(super) const fn grows(topic: TopicId) -> bool {
     topic.0.get_version_num() == GROWING_ID_VERSION as usize
+}
+
+/// Returns true while a partition gets the replicas for which its topic has lacked brokers. These copies are paced like the
+/// balancer's moves, but are not its own: it would cancel them while the new broker is away, and nothing would start them again.
+pub fn is_growing(topic: TopicId, partition: &PartitionImage) -> bool {
+    grows(topic) && !partition.adding.is_empty() && partition.removing.is_empty() && partition.replicas.len() <= FACTOR
+}
+
+/// Finds out whether any partition [is growing](is_growing). Only a new broker starts that, so other changes need no search.
+#[derive(Debug, Default)]
+pub struct GrowthWatch {
+    /// The brokers at the last search that found nothing.
+    settled: Vec<BrokerId>,
+}
+
+impl GrowthWatch {
+    /// Returns true if one is.
+    pub fn finds_growth(&mut self, image: &ClusterImage) -> bool {
+        if image.brokers.keys().eq(&self.settled) {
+            return false;
+        }
+        let is_found = image.topics().any(|topic| topic.partitions.iter().any(|one| is_growing(topic.id, one)));
+        if !is_found {
+            self.settled = image.brokers.keys().copied().collect();
+        }
+        is_found
+    }
 }
 
 /// Returns that default. With 2 replicas, a minimum of 2 would stop writes during every restart.
@@ -93,7 +120,6 @@ mod tests {
     use crate::controller::{ConfigResource, MetadataRecord};
     use crate::settings::dynamic_values;
     use coreline_config::{BrokerConfig, describe_topic};
-    use coreline_formats::ids::BrokerId;
 
     #[test]
     fn brokers_that_are_down_count() {

@@ -11,6 +11,7 @@ use crate::replication::common::{LeaderCore, is_in_sync};
 use crate::replication::throttles::ASKED_EVERY;
 use coreline_balancer::move_rate_controller;
 use coreline_cluster::controller::PartitionImage;
+use coreline_cluster::controller::default_replicas::is_growing;
 use coreline_cluster::replication::backlog;
 use coreline_cluster::replication::catching_up::{Behind, Urgency, is_behind};
 use coreline_cluster::replication::following::LogEnd;
@@ -296,7 +297,7 @@ impl<R: Runtime> Follower<R> {
         if throttled.is_limited() && !is_in_sync(&self.shard, id, me) { throttled } else { Throttled::default() }
     }
 
-    /// Returns true if the balancer adds a replica on this broker, and the partition does not lack one meanwhile.
+    /// Returns true if the balancer or the growth of the cluster adds a replica on this broker, and the partition does not lack one meanwhile.
     fn is_paced_move(&self, id: PartitionId) -> bool {
         let image = self.shard.image();
         let is_added = |partition: &PartitionImage| {
@@ -304,7 +305,7 @@ impl<R: Runtime> Follower<R> {
                 partition.replicas.iter().all(|b| partition.adding.contains(b) || partition.isr.contains(b));
             is_complete && partition.adding.contains(&self.shard.node_id())
         };
-        image.balancing.moves.get(&id).is_some_and(|own| own.reason.is_paced())
-            && image.partition(id).is_some_and(is_added)
+        let is_own = image.balancing.moves.get(&id).is_some_and(|own| own.reason.is_paced());
+        image.partition(id).is_some_and(|partition| (is_own || is_growing(id.topic, partition)) && is_added(partition))
     }
 }

@@ -1,6 +1,7 @@
 //! Tests of commands about partitions with several replicas.
 
 use super::*;
+use crate::controller::default_replicas::GrowthWatch;
 use coreline_config::BrokerConfig;
 use coreline_formats::ids::PartitionIndex;
 use std::collections::BTreeSet;
@@ -207,6 +208,22 @@ fn a_topic_that_has_lacked_brokers_gets_its_replicas_when_they_register() {
     assert_eq!(reassign(&mut image, &[(0, Some(&[1]))], true), [None]);
     run(&mut image, &join(5, 5, None));
     assert_eq!(replicas_of(&image, "t")[0], [1], "the choice of an operator stays");
+}
+
+#[test]
+fn the_copies_of_a_growing_topic_are_paced_until_they_are_in_sync() {
+    let (mut image, mut watch) = (cluster(1), GrowthWatch::default());
+    create(&mut image, vec![NewTopic { replication_factor: -1, ..new("t") }]);
+    for id in 2..=3 {
+        assert!(!watch.finds_growth(&image));
+        run(&mut image, &join(id, id as u128, None));
+        assert!(watch.finds_growth(&image));
+        let serves = heartbeat(&image, id, true);
+        run(&mut image, &serves);
+        assert!(watch.finds_growth(&image));
+        catch_up(&mut image, "t");
+    }
+    assert!(!watch.finds_growth(&image));
 }
 
 #[test]
