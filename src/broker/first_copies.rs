@@ -11,8 +11,11 @@ use coreline_formats::log::journal::salvage::{LogEnd, decode_log_ends, encode_lo
 use coreline_io::{IoErrorKind, Runtime, TaskGroup};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 const FILE: &str = ".first-copies";
+/// The pause after a failed write.
+const RETRY: Duration = Duration::from_secs(5);
 
 /// A handle to the list of a node.
 #[derive(Clone, Debug)]
@@ -27,6 +30,8 @@ pub(crate) struct FirstCopies {
 struct List {
     ids: BTreeSet<PartitionId>,
     is_unsaved: bool,
+    /// True while a task writes the file until it is up to date.
+    has_writer: bool,
 }
 
 impl FirstCopies {
@@ -41,67 +46,140 @@ impl FirstCopies {
     /// Notes where a log ends before it begins to follow a leader.
     pub(crate) async fn follows_from(&self, rt: &impl Runtime, image: &ClusterImage, id: PartitionId, end: Offset) {
         if end == Offset(0) && self.is_behind(image, id) {
+            self.load(rt, image).await;
             {
                 let mut list = self.list();
                 list.is_unsaved |= list.ids.insert(id);
             }
-            self.reconcile(rt, image).await;
+            // A full disk must not stop the replication to others.
+            if !self.save(rt).await {
+                self.save_later(rt);
+            }
         }
     }
 
     /// Forgets a replica that is in sync, or has left the node.
-    pub(crate) fn forget(&self, rt: &impl Runtime, image: Arc<ClusterImage>, id: PartitionId) {
-        let mut list = self.list();
-        if list.ids.remove(&id) && !std::mem::replace(&mut list.is_unsaved, true) {
-            let this = self.clone();
-            let runtime = rt.clone();
-            let save = async move { this.reconcile(&runtime, &image).await };
-            drop(rt.spawn(TaskGroup::Background, "save first copies", save));
+    pub(crate) fn forget(&self, rt: &impl Runtime, id: PartitionId) {
+        let was_there = self.list().ids.remove(&id);
+        if was_there {
+            self.save_later(rt);
         }
     }
 
-    /// Call [`Self::reconcile`] before.
+    /// Call [`Self::load`] before.
     pub(crate) fn has(&self, id: PartitionId) -> bool {
         self.list().ids.contains(&id)
     }
 
-    /// Reads the file at the first call, and writes it if the list has changed. One write serves all callers that wait for it.
-    pub(crate) async fn reconcile(&self, rt: &impl Runtime, image: &ClusterImage) {
-        let path = self.config.data_dir.join(FILE);
+    /// Reads the file at the first call.
+    pub(crate) async fn load(&self, rt: &impl Runtime, image: &ClusterImage) {
         let mut is_read = self.file.lock().await;
-        if !*is_read {
-            let saved = match rt.read_file(&path).await {
-                Err(error) if error.kind == IoErrorKind::NotFound => Some(Vec::new()),
-                file => file.ok().and_then(|file| decode_log_ends(&file)),
-            };
-            let mut ids: Vec<PartitionId> = saved.iter().flatten().map(|(id, _)| *id).collect();
-            if saved.is_none() {
-                tracing::warn!("failed to read {}; no replica counts as complete before it is in sync", path.display());
-                ids.extend(
-                    image.topics().flat_map(|topic| (0..topic.partitions.len()).map(|at| topic.partition_id(at))),
-                );
-            }
-            let count = ids.len();
-            ids.retain(|id| self.is_behind(image, *id));
-            let mut list = self.list();
-            list.is_unsaved |= saved.is_none() || ids.len() < count;
-            list.ids.extend(ids);
-            *is_read = true;
-        }
-        if !std::mem::take(&mut self.list().is_unsaved) {
+        if *is_read {
             return;
         }
-        let file = encode_log_ends(&self.list().ids.iter().map(|id| (*id, LogEnd::default())).collect());
-        if let Err(error) = rt.write_large_file_atomic(&path, file.into()).await {
-            // A full disk must not stop the replication to others.
-            self.list().is_unsaved = true;
-            tracing::debug!("failed to save the list of first copies; will retry at its next use: {error}");
+        let path = self.config.data_dir.join(FILE);
+        let saved = match rt.read_file(&path).await {
+            Err(error) if error.kind == IoErrorKind::NotFound => Some(Vec::new()),
+            file => file.ok().and_then(|file| decode_log_ends(&file)),
+        };
+        let mut ids: Vec<PartitionId> = saved.iter().flatten().map(|(id, _)| *id).collect();
+        if saved.is_none() {
+            tracing::warn!("failed to read {}; no replica counts as complete before it is in sync", path.display());
+            ids.extend(image.topics().flat_map(|topic| (0..topic.partitions.len()).map(|at| topic.partition_id(at))));
         }
+        let count = ids.len();
+        ids.retain(|id| self.is_behind(image, *id));
+        let is_outdated = saved.is_none() || ids.len() < count;
+        self.list().ids.extend(ids);
+        *is_read = true;
+        if is_outdated {
+            self.save_later(rt);
+        }
+    }
+
+    /// Writes the file if the list has changed, and returns false if that fails. One write serves all callers that wait for it.
+    async fn save(&self, rt: &impl Runtime) -> bool {
+        let _file = self.file.lock().await;
+        if !std::mem::take(&mut self.list().is_unsaved) {
+            return true;
+        }
+        let file = encode_log_ends(&self.list().ids.iter().map(|id| (*id, LogEnd::default())).collect());
+        let written = rt.write_large_file_atomic(&self.config.data_dir.join(FILE), file.into()).await;
+        if let Err(error) = &written {
+            self.list().is_unsaved = true;
+            tracing::debug!("failed to save the list of first copies; will retry: {error}");
+        }
+        written.is_ok()
+    }
+
+    /// Has the file written in the background, until that succeeds.
+    fn save_later(&self, rt: &impl Runtime) {
+        {
+            let mut list = self.list();
+            list.is_unsaved = true;
+            if std::mem::replace(&mut list.has_writer, true) {
+                return;
+            }
+        }
+        let (this, runtime) = (self.clone(), rt.clone());
+        drop(rt.spawn(TaskGroup::Background, "save first copies", async move {
+            loop {
+                if !this.save(&runtime).await {
+                    runtime.sleep(RETRY).await;
+                }
+                let mut list = this.list();
+                if !list.is_unsaved {
+                    list.has_writer = false;
+                    return;
+                }
+            }
+        }));
     }
 
     /// Returns true if the node has a replica of the partition that may not lead.
     fn is_behind(&self, image: &ClusterImage, id: PartitionId) -> bool {
         let me = BrokerId(self.config.node_id);
         image.partition(id).is_some_and(|partition| partition.is_on(me) && !partition.is_candidate(me))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use coreline_cluster::controller::{MetadataRecord, PartitionImage};
+    use coreline_formats::ids::{PartitionIndex, TopicId};
+    use coreline_io::sim::{SimNode, SimOptions, SimWorld};
+
+    #[test]
+    fn a_failed_write_is_repeated() {
+        let config = Arc::new(BrokerConfig::of(&[("log.dirs", SimNode::DATA_DIR)]));
+        let id = PartitionId { topic: TopicId(uuid::Uuid::from_u128(1)), index: PartitionIndex(0) };
+        let behind = PartitionImage { replicas: vec![BrokerId(config.node_id)].into(), ..PartitionImage::default() };
+        let records = [
+            MetadataRecord::TopicCreated { id: id.topic, name: "t".into() },
+            MetadataRecord::PartitionsCreated { topic: id.topic, first: id.index, partitions: vec![behind] },
+        ];
+        let image = ClusterImage::from_records(1, &records);
+        let world = SimWorld::new(1, SimOptions::default());
+        let node = world.node("broker");
+        let (runtime, path) = (node.runtime(), config.data_dir.join(FILE));
+        node.put_file(&path, encode_log_ends(&Vec::new()).as_bytes());
+        let copies = FirstCopies::new(config);
+        let saved = || node.file_contents(&path).and_then(|file| decode_log_ends(&file)).map(|all| all.len());
+        for (before, after) in [(0, 1), (1, 0)] {
+            node.set_disk_capacity(Some(0));
+            world.block_on(async {
+                if after == 1 {
+                    copies.follows_from(&runtime, &image, id, Offset(0)).await;
+                } else {
+                    copies.forget(&runtime, id);
+                }
+            });
+            world.run_for(2 * RETRY);
+            assert_eq!(saved(), Some(before));
+            node.set_disk_capacity(None);
+            world.run_for(2 * RETRY);
+            assert_eq!(saved(), Some(after));
+        }
     }
 }

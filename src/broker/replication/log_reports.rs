@@ -50,7 +50,7 @@ impl<R: Runtime> LogReporter<R> {
         if self.shard.config.quorum.is_alone() {
             return;
         }
-        self.shard.first_copies.reconcile(&self.shard.runtime, &self.shard.image()).await;
+        self.shard.first_copies.load(&self.shard.runtime, &self.shard.image()).await;
         let (mut candidacies, mut seen) = (Candidacies::default(), Arc::<ClusterImage>::default());
         loop {
             let image = self.shard.image();
@@ -109,7 +109,6 @@ impl<R: Runtime> LogReporter<R> {
         let awaited = |id: &PartitionId| Some((*id, awaited_in(image.partition(*id)?, broker)?));
         let awaited: Vec<(PartitionId, LeaderEpoch)> = partitions.iter().filter_map(awaited).collect();
         let Some(epoch) = image.last_epoch_of(broker).filter(|_| !awaited.is_empty()) else { return };
-        self.shard.first_copies.reconcile(&self.shard.runtime, &image).await;
         // The logs load together.
         awaited.iter().for_each(|(id, _)| store.log(*id).start_load());
         let mut reports = Vec::with_capacity(awaited.len());

@@ -330,7 +330,7 @@ impl<R: Runtime> Replication<R> {
         let leader = image.leader_of(partition).filter(|_| is_replicated);
         let me = self.shard.node_id();
         if partition.is_candidate(me) {
-            self.shard.first_copies.forget(&self.shard.runtime, self.shard.image(), id);
+            self.shard.first_copies.forget(&self.shard.runtime, id);
         }
         if is_replicated && partition.leader == me {
             self.follower.stop_following(id);
@@ -364,7 +364,7 @@ impl<R: Runtime> Replication<R> {
             self.follower.stop_following(id);
             self.leaderless.borrow_mut().remove(&id);
             if !after.and_then(|topic| topic.partition(id.index.0)).is_some_and(|it| it.is_on(self.shard.node_id())) {
-                self.shard.first_copies.forget(&self.shard.runtime, self.shard.image(), id);
+                self.shard.first_copies.forget(&self.shard.runtime, id);
             }
         }
         if after.is_none() {
