@@ -11,10 +11,9 @@ use crate::log::data_dir::{META_PROPERTIES, METADATA, names, read_if_there, topi
 use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_client::settings::{BROKER, TOPIC};
 use coreline_client::{ClusterAccess, Trouble, acls, check_code, error_reason, mirrors, str_bytes};
-use coreline_cluster::controller::features::REPLICATION_VERSION;
 use coreline_cluster::controller::meta_properties::MetaProperties;
 use coreline_cluster::controller::raft_log::has_log;
-use coreline_cluster::controller::required_levels::{self, Blocker, RELEASE, REQUIRED};
+use coreline_cluster::controller::required_levels::{self, Blocker, RELEASE};
 use coreline_cluster::protections::{Encryption, Protections};
 use coreline_config::shared_defaults::BrokerDefaults;
 use coreline_config::{BrokerConfig, DynamicValues, Source, deletion, tiering};
@@ -129,12 +128,11 @@ impl ClusterFacts {
             }
         }
         let finalized = features(&mut client)?.finalized_features;
-        let is_missing = |(name, level): &(&str, i16)| {
-            let applies = *name != REPLICATION_VERSION || registered.len() > 1;
-            applies && !finalized.iter().any(|one| one.name.as_str() == *name && one.max_version_level >= *level)
-        };
-        let missing_levels =
-            REQUIRED.into_iter().filter(is_missing).map(|(name, level)| (name.to_owned(), level)).collect();
+        let level_of =
+            |name: &str| finalized.iter().find(|one| one.name.as_str() == name).map_or(0, |one| one.max_version_level);
+        let missing_levels = required_levels::above(registered.len() <= 1, level_of)
+            .map(|(name, level)| (name.to_owned(), level))
+            .collect();
         let old = nodes.iter().zip(&told).filter(|(node, told)| node.id != node_id && told.release < release(RELEASE));
         let too_old = old.map(|(node, _)| Blocker::OldBroker(BrokerId(node.id)).to_string()).collect();
         let mirrors = mirrors::describe(&mut client, "").map_err(|why| format!("the mirrors: {why}"))?;

@@ -11,10 +11,15 @@ fn from(origin: Origin, values: BTreeMap<String, String>) -> impl Iterator<Item 
     values.into_iter().map(move |(key, value)| Setting { key, value, origin })
 }
 
+/// Lets `config` inherit the defaults in its data directory, as at startup, and returns them.
+pub(super) fn inherit(config: &BrokerConfig) -> Result<BTreeMap<String, String>, String> {
+    let [file, copy] = [FILE, COPY].map(|name| read_if_there(&config.data_dir.join(name)).ok().flatten());
+    Ok(config.inherit(shared_defaults::read(&config.data_dir, file.as_deref(), copy.as_deref())?))
+}
+
 /// Explains the settings of a node that has read `config` from `settings`. Returns whether its metadata could be read, too.
 pub(super) fn explained(config: &BrokerConfig, settings: &[Setting]) -> Result<(Vec<Explained>, bool), String> {
-    let [file, copy] = [FILE, COPY].map(|name| read_if_there(&config.data_dir.join(name)).ok().flatten());
-    let inherited = config.inherit(shared_defaults::read(&config.data_dir, file.as_deref(), copy.as_deref())?);
+    let inherited = inherit(config)?;
     let mut all: Vec<Setting> = from(Origin::Inherited, inherited).chain(settings.iter().cloned()).collect();
     let Some(facts) = ClusterFacts::read(config)? else { return Ok((explain(config, &all), false)) };
     all.extend(from(Origin::Cluster, facts.stored).chain(from(Origin::Broker, facts.stored_for_node)));

@@ -2,14 +2,13 @@
 
 use super::changes::changes;
 use super::cluster_facts::ClusterFacts;
-use super::zookeeper;
+use super::{in_effect, zookeeper};
 use crate::kerberos_environment;
-use crate::log::data_dir::read_if_there;
 use coreline_broker::security::tls::check_node_certificates;
 use coreline_client::now_ms;
 use coreline_cluster::controller::required_levels::RELEASE;
 use coreline_config::BrokerConfig;
-use coreline_config::shared_defaults::{self, COPY, FILE};
+use coreline_config::shared_defaults;
 
 /// See the [module](self).
 #[derive(Debug, Default)]
@@ -30,9 +29,7 @@ impl Preview {
         preview.notes.extend(zookeeper.flatten());
         preview.passed(kerberos_environment::check_node(config));
         preview.passed(check_node_certificates(config, now_ms()));
-        let [file, copy] = [FILE, COPY].map(|name| read_if_there(&config.data_dir.join(name)).ok().flatten());
-        let inherited = preview.passed(shared_defaults::read(&config.data_dir, file.as_deref(), copy.as_deref()));
-        config.inherit(inherited.unwrap_or_default());
+        preview.passed(in_effect::inherit(config));
         let own = preview.passed(ClusterFacts::read(config)).flatten();
         let facts = match asked {
             Some(asked) => Some(asked.with(own)),

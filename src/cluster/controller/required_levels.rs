@@ -24,10 +24,14 @@ pub const RELEASE: &str = "0.5.0";
 /// The lowest level of each feature with which this version serves clients.
 pub const REQUIRED: [(&str, i16); 2] = [(FORMAT_VERSION, 2), (REPLICATION_VERSION, 3)];
 
+/// Returns the required levels that are above those of a cluster. A node that `is_alone` replicates nothing.
+pub fn above(is_alone: bool, level_of: impl Fn(&str) -> i16) -> impl Iterator<Item = (&'static str, i16)> {
+    let applies = move |name: &str| name != REPLICATION_VERSION || !is_alone;
+    REQUIRED.into_iter().filter(move |(name, level)| applies(name) && level_of(name) < *level)
+}
+
 fn missing(image: &ClusterImage) -> impl Iterator<Item = (&'static str, i16)> {
-    // A node that no other node can join replicates nothing.
-    let applies = |name: &str| name != REPLICATION_VERSION || !image.voters.is_empty();
-    REQUIRED.into_iter().filter(move |(name, level)| applies(name) && image.features.level(name) < *level)
+    above(image.voters.is_empty(), move |name| image.features.level(name))
 }
 
 /// Returns true if the cluster has the levels.
