@@ -104,8 +104,8 @@ pub(crate) fn run(args: &QuorumArgs) -> Result<String, String> {
             if !allow_two_voters {
                 refuse_two_voters(quorum.voters.len() - 1, &format!("coreline quorum remove {node}"))?;
             }
-            dry_run.or_else(|| remove_voter(&mut client, *node, voter.directory))?;
-            Ok(changed(*node, false, None, *dry_run, as_json))
+            let note = if dry_run.is_on { None } else { remove_voter(&mut client, *node, voter.directory)? };
+            Ok(changed(*node, false, note.as_deref(), *dry_run, as_json))
         }
         Action::Recover(args) => recover::run(args, as_json),
     }

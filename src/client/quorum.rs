@@ -209,12 +209,13 @@ pub fn add_voter(client: &mut Client, voter: &NewVoter) -> Result<Option<String>
     Ok(response.error_message.map(|message| message.to_string()).filter(|message| !message.is_empty()))
 }
 
-/// Takes the vote from a controller, and waits until the change is complete.
-pub fn remove_voter(client: &mut Client, id: i32, directory: Uuid) -> Result<(), String> {
+/// Takes the vote from a controller, and waits until the change is complete. Returns what [`add_voter`] does.
+pub fn remove_voter(client: &mut Client, id: i32, directory: Uuid) -> Result<Option<String>, String> {
     let request =
         RemoveRaftVoterRequest::default().with_cluster_id(None).with_voter_id(id).with_voter_directory_id(directory);
     let response = client.call(&request)?;
-    Ok(check_code(response.error_code, response.error_message.as_ref())?)
+    check_code(response.error_code, response.error_message.as_ref())?;
+    Ok(response.error_message.map(|message| message.to_string()).filter(|message| !message.is_empty()))
 }
 
 /// Asks a controller for all controllers, and who is active.

@@ -43,12 +43,14 @@ async fn remove<R: Runtime>(
     let change = QuorumCall::ChangeVoters { add: Vec::new(), remove: vec![voter.find(&state)?] };
     let state = node.controller.call_quorum_within(node.runtime, change, WITHIN).await?;
     tracing::info!(node = voter.id, voters = state.voters.len(), "removed a voter from the metadata quorum");
-    if node.config.quorum.voters.iter().any(|named| named.node == voter.id) {
-        return Ok(Some(format!(
+    let rejoins = node.config.quorum.voters.iter().any(|named| named.node == voter.id).then(|| {
+        format!(
             "controller.quorum.voters lists node {}, so it would rejoin the quorum as soon as it runs: change the \
              setting first",
             voter.id
-        )));
-    }
-    Ok(warning(state.voters.len()))
+        )
+    });
+    let warnings = rejoins.into_iter().chain(warning(state.voters.len()));
+    // Kafka's clients do not show the message of a success.
+    Ok(warnings.reduce(|first, second| format!("{first}. {second}")).inspect(|all| tracing::warn!("{all}")))
 }

@@ -92,7 +92,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
         Command::RemoveController { controller_id, controller_directory_id, dry_run } => {
             let (id, directory) = (*controller_id, parse_voter(*controller_id, controller_directory_id)?);
             if !dry_run {
-                remove_voter(&mut args.nodes.connect(&options(args)?)?, id, directory)?;
+                warn(remove_voter(&mut args.nodes.connect(&options(args)?)?, id, directory)?);
             }
             // Kafka prints both blanks.
             let done = if *dry_run { "DRY RUN of removing " } else { "Removed " };
@@ -101,6 +101,13 @@ pub(super) fn run(args: &Args) -> ToolResult {
     };
     print(&out);
     Ok(())
+}
+
+/// Prints what the controllers say about a change to standard error, so that the output stays that of Kafka's tool.
+fn warn(note: Option<String>) {
+    if let Some(note) = note {
+        crate::terminal::note(format_args!("WARNING: {note}"));
+    }
 }
 
 fn options(args: &Args) -> Result<ConnectOptions, String> {
@@ -115,9 +122,7 @@ fn add(args: &Args, dry_run: bool) -> Result<String, String> {
     let voter = new_controller::read(file)?;
     if !dry_run {
         let options = options_of_controller(args, file)?;
-        if let Some(note) = add_voter(&mut args.nodes.connect(&options)?, &voter)? {
-            tracing::warn!("{note}");
-        }
+        warn(add_voter(&mut args.nodes.connect(&options)?, &voter)?);
     }
     let listeners: Vec<String> = voter.listeners.iter().map(listener_in_words).collect();
     Ok(format!(

@@ -212,7 +212,8 @@ fn a_single_node_with_records_becomes_the_first_of_three() {
     third.stop();
     let refused = first.fails(&["quorum", "remove", "3"], "");
     assert!(refused.contains("run: coreline quorum remove 3 --allow-two-voters"), "{refused}");
-    first.ok(&["quorum", "remove", "3", "--allow-two-voters"], "");
+    let said = first.ok(&["quorum", "remove", "3", "--allow-two-voters"], "");
+    assert!(said.contains("would rejoin") && said.contains("has two voters"), "{said}");
     let said = first.ok(&["quorum", "describe"], "");
     assert!(!said.contains("\nvoter 3 "), "{said}");
     let third = cluster.start(3);
