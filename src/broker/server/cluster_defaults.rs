@@ -25,6 +25,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+/// An empty file in the metadata directory, while the broker serves without the defaults of the others.
+const PENDING: &str = "cluster-defaults.pending";
 /// The version of DescribeConfigs that is sent.
 const VERSION: i16 = 4;
 /// How long a broker may take to respond, and the metadata to arrive.
@@ -82,8 +84,8 @@ fn log_inherited<'a>(config: &BrokerConfig, keys: impl Iterator<Item = &'a Strin
     }
 }
 
-/// See the [module](self). Does nothing if the broker has served before. Returns true if it must start before any other broker has
-/// responded, and [adopt later](adopt_later).
+/// See the [module](self). Asks nobody if the broker has served before. Returns true if it must start before any other broker has
+/// responded, and [adopt later](adopt_later), or if the last process has not finished that.
 pub(super) async fn adopt<R: Runtime>(
     rt: &R,
     node: &Node,
@@ -91,8 +93,12 @@ pub(super) async fn adopt<R: Runtime>(
     handle: &ControllerHandle,
 ) -> Result<bool, ServerError> {
     let (config, me) = (&node.config, BrokerId(node.config.node_id));
-    if config.quorum.is_alone() || controller.directory().properties().broker_epoch.is_some() {
+    if config.quorum.is_alone() {
         return Ok(false);
+    }
+    let pending = config.data_dir.join(PENDING);
+    if controller.directory().properties().broker_epoch.is_some() {
+        return Ok(!rt.read_file(&pending).await.is_err_and(|error| error.kind == IoErrorKind::NotFound));
     }
     let (path, mut told) = (config.data_dir.join(FILE), String::new());
     let (image, others) = loop {
@@ -108,7 +114,11 @@ pub(super) async fn adopt<R: Runtime>(
                     tracing::info!(
                         "no other broker responds, so this one starts with its own retention and durability"
                     );
-                    return Ok(image.topic_count() > 0 && !is_waived);
+                    if image.topic_count() == 0 || is_waived {
+                        return Ok(false);
+                    }
+                    let noted = rt.write_file_atomic(&pending, b"").await;
+                    return noted.map(|()| true).map_err(|error| data_dir_error(config, &error));
                 }
                 format!(
                     "no other broker has told its defaults for retention and durability ({}). To start without them, \
@@ -160,6 +170,8 @@ pub(super) async fn adopt_later<R: Runtime>(rt: &R, node: &Node, handle: &Contro
             rt.sleep(LEADER_WITHIN).await;
         }
     }
+    // If the file stays, the next process only asks again.
+    drop(rt.remove_file(&config.data_dir.join(PENDING)).await);
 }
 
 /// Refuses a node that would drop a protection of its cluster. No other node is asked, because this one may be the first to start.

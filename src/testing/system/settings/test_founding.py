@@ -72,6 +72,8 @@ def test_a_replacement_that_starts_alone_inherits_the_retention_later(home, bina
         shutil.rmtree(cluster[3].data)
         cluster.format(3)
         cluster.start(3)
+        cluster.stop(3)
+        cluster.start(3)
         cluster.start(2)
         inherited = cluster[3].data / "cluster-defaults.properties"
         until("broker 3 has the retention", lambda: inherited.exists() and "log.retention.ms=-1" in inherited.read_text(), 60)
