@@ -85,6 +85,8 @@ pub struct User {
     has_session: bool,
     /// The SCRAM credential that the user's password has matched, if it has.
     scram: Option<ScramHash>,
+    /// When the user's access token expires, if it has sent one.
+    expires_ms: Option<i64>,
     /// `None` without a login.
     login: Option<LoginMark>,
 }
@@ -99,6 +101,7 @@ impl User {
             granted: Granted::Nothing,
             has_session: false,
             scram: None,
+            expires_ms: None,
             login: None,
         }
     }
@@ -125,6 +128,11 @@ impl User {
     /// Returns true if the credential with which the user has authenticated no longer exists. A stream outlasts its login.
     pub(super) fn is_deleted(&self, known: &SecurityImage) -> bool {
         self.scram.is_some_and(|hash| !known.scram.contains_key(&(self.name().to_owned(), hash)))
+    }
+
+    /// Returns true if the access token with which the user has authenticated has expired.
+    pub(super) fn has_expired(&self, now_ms: i64) -> bool {
+        self.expires_ms.is_some_and(|expires_ms| now_ms >= expires_ms)
     }
 
     /// Returns true if the user has come through the login page, and so can log out.
@@ -384,8 +392,7 @@ impl Logins {
     /// Finds out who has sent a request. A cookie counts only without an `Authorization` header.
     pub(super) async fn log_in(&self, head: &Head, known: &SecurityImage) -> Result<User, Refusal> {
         if let Some(token) = authorization(head, "bearer") {
-            let (name, groups) = self.check_token(head, token, known).await?;
-            return Ok(self.user_in(name, groups, known, head.peer));
+            return self.check_token(head, token, known).await;
         }
         if let Some((name, password)) = credentials(head) {
             let scram = self.check_password(head, &name, &password, known).await?.scram();
@@ -440,16 +447,16 @@ impl Logins {
         set_cookie(&self.cookie_name, value, is_secure)
     }
 
-    async fn check_token(&self, head: &Head, token: &str, known: &SecurityImage) -> Result<(String, Groups), Refusal> {
+    async fn check_token(&self, head: &Head, token: &str, known: &SecurityImage) -> Result<User, Refusal> {
         let checked = self.tokens.user_of(token, head.is_forwarded()).await.and_then(|token| {
             let groups = known.acls.roles().groups_in(&token.claims).map_err(Rejection::Invalid)?;
             self.missing_claims.check(known.acls.roles(), &token, now_ms());
-            Ok((token.user, groups))
+            Ok(User { expires_ms: Some(token.expires_ms), ..self.user_in(token.user, groups, known, head.peer) })
         });
         let (why, refusal) = match checked {
-            Ok((name, groups)) => {
-                audit::http::logged_in(head.peer, "bearer token", &name);
-                return Ok((name, groups));
+            Ok(user) => {
+                audit::http::logged_in(head.peer, "bearer token", user.name());
+                return Ok(user);
             }
             Err(Rejection::Invalid(why)) => (why, unauthorized("invalid bearer token: the node's log has the reason")),
             Err(Rejection::NoKeys(why)) => {
@@ -549,6 +556,7 @@ impl Logins {
             granted: rights.map_or(Granted::Everything, Granted::ByAcls),
             has_session: false,
             scram: None,
+            expires_ms: None,
             login: Some(self.disconnections.mark()),
         }
     }
@@ -755,7 +763,7 @@ mod tests {
     }
 
     #[test]
-    fn unsigned_tokens_count_only_on_loopback() {
+    fn unsigned_tokens_count_only_on_loopback_and_until_they_expire() {
         let part = |json: String| base64::prelude::BASE64_URL_SAFE_NO_PAD.encode(json);
         let claims = format!(r#"{{"sub":"ada","exp":{}}}"#, coreline_client::now_ms() / 1000 + 3600);
         let header = format!("Bearer {}.{}.", part(r#"{"alg":"none"}"#.to_owned()), part(claims));
@@ -771,7 +779,8 @@ mod tests {
                 ("listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config", module),
             ]));
             let request = head(Method::GET, "/", &[("authorization", header.as_str()), (more, "192.0.2.7")]);
-            run(logins.log_in(&request, &SecurityImage::default())).is_ok()
+            let user = run(logins.log_in(&request, &SecurityImage::default()));
+            user.is_ok_and(|user| !user.has_expired(now_ms()) && user.has_expired(now_ms() + 3_600_000))
         };
         let (local, other) = ("127.0.0.1:0", "x-other");
         let ways =

@@ -136,6 +136,14 @@ impl Caller {
         self.shared.app.logins.is_disconnected(&self.user).then_some("an administrator has disconnected the user")
     }
 
+    /// Fails once the user's access token has expired. Only streams call this: a consumer instance outlives its first token.
+    pub(super) fn check_expiry(&self) -> Result<(), ApiError> {
+        if self.user.has_expired(coreline_client::now_ms()) {
+            return Err(of_refusal(&Refusal::new(StatusCode::UNAUTHORIZED, "the access token has expired")));
+        }
+        Ok(())
+    }
+
     /// Checks a permission before a broker does, so that the error names the ACL and reveals nothing about the resource.
     pub(super) fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ApiError> {
         self.user.check(operation, resource).map_err(|refusal| of_refusal(&refusal))

@@ -139,6 +139,7 @@ impl Tail {
 
     /// Returns the next events, if there are any.
     async fn poll(&mut self) -> Result<Option<Bytes>, ApiError> {
+        self.caller.check_expiry()?;
         let image = self.caller.image().await?;
         let deleted = || ApiError::new(code::TOPIC_NOT_FOUND, format!("topic {} was deleted", self.topic.name));
         let topic = image.visible_topic_by_id(self.topic.id).ok_or_else(deleted)?;

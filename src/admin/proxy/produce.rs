@@ -189,6 +189,7 @@ impl Producer {
             let is_last = stream.has_ended && !stream.splitter.is_full();
             if is_last || stream.splitter.has_records() {
                 sleep(caller.throttle_of::<ProduceRequest>()).await;
+                caller.check_expiry()?;
                 let size = stream.splitter.buffered();
                 let bytes = if is_last { stream.splitter.take_all() } else { stream.splitter.take() };
                 let records = parse(caller, bytes, v3::parse).await?;
