@@ -297,7 +297,7 @@ impl<R: Runtime> Follower<R> {
         if throttled.is_limited() && !is_in_sync(&self.shard, id, me) { throttled } else { Throttled::default() }
     }
 
-    /// Returns true if the balancer or the growth of the cluster adds a replica on this broker, and the partition does not lack one meanwhile.
+    /// Returns true if a paced move or a growing topic adds a replica on this broker, and the partition lacks none meanwhile.
     fn is_paced_move(&self, id: PartitionId) -> bool {
         let image = self.shard.image();
         let is_added = |partition: &PartitionImage| {
