@@ -216,14 +216,16 @@ async fn run_first<R: Runtime>(
     drop(rt.spawn(TaskGroup::Cluster, "disk watch", Rc::clone(controller.broker()).watch_disk(is_full)));
     // A client that connects must find this broker in the metadata.
     let is_known = !ctx.shutdown.is_requested() && unless_stopped(&ctx, controller.broker().served()).await.is_some();
+    let mut outcome = Ok(());
     if is_known && serve_on_all(&ctx).await? {
         let arrivals = router.arrivals.clone();
-        serve_clients(&ctx, &node, (&controller, &observed), handlers, listeners, arrivals).await;
+        let serving = Box::pin(serve_clients(&ctx, &node, (&controller, &observed), handlers, listeners, arrivals));
+        outcome = futures_util::future::join(serving, cluster_defaults::stop_at_first_acl(&shard)).await.1;
     }
     controller.broker().stop_serving().await;
     close(&shard).await?;
     controller.shutdown().await;
-    Ok(())
+    outcome
 }
 
 /// Has all shards open their logs. Returns the handlers of this one; `None` if the node was asked to stop meanwhile.

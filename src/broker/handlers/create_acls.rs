@@ -1,34 +1,45 @@
 //! CreateAcls: creates ACLs. One that exists already stays.
+//!
+//! A broker refuses the cluster's first ACL while another one has no authorizer, because that one would not enforce it.
 
-use super::support::acl_filters::UNKNOWN;
+use super::support::acl_filters::{ANY, UNKNOWN};
 use super::support::metadata_access::MetadataAccess;
+use crate::Shard;
 use crate::net::Close;
 use coreline_cluster::controller::commands::SecurityCommand;
 use coreline_cluster::controller::{Command, CommandError, Outcome};
+use coreline_config::AUTHORIZER_KEY;
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::codec::text;
 use coreline_io::Runtime;
 use coreline_security::acl_binding::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind};
 use coreline_security::acl_matching::check_host;
 use coreline_security::{Acl, Principal};
+use futures_util::future::join_all;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
-use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
+use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse, DescribeAclsRequest};
+use std::time::Duration;
 
 /// The most ACLs that one request may create, as in Kafka.
 const CREATIONS_MAX: usize = 10_000;
 /// Kafka's names of the numbers that stand for no value, one or several.
 const PLACEHOLDERS: &[&str] = &["UNKNOWN", "ANY", "MATCH"];
+/// How long another broker may take to say whether it has an authorizer.
+const RESPONSE_WITHIN: Duration = Duration::from_secs(3);
 
+/// `shard` is `None` on the controller listener.
 pub(super) async fn handle<R: Runtime>(
     node: &MetadataAccess<'_, R>,
+    shard: Option<&Shard<R>>,
     request: CreateAclsRequest,
 ) -> Result<CreateAclsResponse, Close> {
     let codes = |r: &AclCreation| [r.resource_type, r.resource_pattern_type, r.operation, r.permission_type];
     if request.creations.iter().any(|rule| codes(rule).contains(&UNKNOWN)) {
         return Err(Close::because("CreateAcls: a rule has unknown elements"));
     }
-    let results = match create(node, &request.creations).await {
+    let results = match create(node, shard, &request.creations).await {
         Ok(results) => results.into_iter().map(result).collect(),
         Err(error) => vec![result(Err(error)); request.creations.len()],
     };
@@ -37,6 +48,7 @@ pub(super) async fn handle<R: Runtime>(
 
 async fn create<R: Runtime>(
     node: &MetadataAccess<'_, R>,
+    shard: Option<&Shard<R>>,
     asked: &[AclCreation],
 ) -> Result<Vec<Result<(), CommandError>>, CommandError> {
     if !node.rights.are_limited() {
@@ -46,6 +58,11 @@ async fn create<R: Runtime>(
     if asked.len() > CREATIONS_MAX {
         let message = "Unable to perform excessively large batch operation.";
         return Err(CommandError::new(ErrorCode::PolicyViolation, message));
+    }
+    let is_first = node.image().security.acls.iter().next().is_none();
+    if let Some(shard) = shard.filter(|_| is_first) {
+        // Boxed, because a cluster needs it once.
+        Box::pin(check_authorizers(shard)).await?;
     }
     let acls: Vec<Result<Acl, CommandError>> = asked.iter().map(acl).collect();
     let valid = acls.iter().filter_map(|acl| acl.as_ref().ok().cloned()).collect();
@@ -58,6 +75,24 @@ async fn create<R: Runtime>(
         created.next().expect("a result for each valid ACL")
     };
     Ok(acls.into_iter().map(result).collect())
+}
+
+/// A broker that does not respond holds up nothing: without an authorizer, it shuts down when it learns of the ACL.
+async fn check_authorizers<R: Runtime>(shard: &Shard<R>) -> Result<(), CommandError> {
+    let request = DescribeAclsRequest::default().with_resource_type_filter(ANY).with_pattern_type_filter(ANY);
+    let request = &request.with_operation(ANY).with_permission_type(ANY);
+    let image = shard.image();
+    let others = image.brokers.keys().copied().filter(|id| *id != shard.node_id() && image.is_active(*id));
+    let asking = others.map(|id: BrokerId| async move {
+        let address = shard.address_of(id)?;
+        let response = shard.peers.call_alone(&address, 1, request, RESPONSE_WITHIN).await.ok()?;
+        (response.error_code == ErrorCode::SecurityDisabled.code()).then_some(id)
+    });
+    let responses: Vec<Option<BrokerId>> = join_all(asking).await;
+    let Some(id) = responses.into_iter().flatten().next() else { return Ok(()) };
+    let message =
+        format!("Broker {id} has no authorizer, and would not enforce ACLs. First restart it with {AUTHORIZER_KEY}.");
+    Err(CommandError::new(ErrorCode::SecurityDisabled, message))
 }
 
 /// Returns the ACL that a request describes, or Kafka's message about what is wrong with it.

@@ -372,7 +372,9 @@ impl<R: Runtime> Handlers<R> {
             ApiKey::SaslHandshake => call.respond(sasl_handshake::handle(call.decode().await?)),
             ApiKey::SaslAuthenticate => call.respond(sasl_authenticate::handle(call.decode().await?)),
             ApiKey::DescribeAcls => call.respond(describe_acls::handle(node, call.decode().await?).await?),
-            ApiKey::CreateAcls => call.respond(create_acls::handle(node, call.decode().await?).await?),
+            ApiKey::CreateAcls => {
+                call.respond(create_acls::handle(node, Some(Rc::as_ref(shard)), call.decode().await?).await?)
+            }
             ApiKey::DeleteAcls => call.respond(delete_acls::handle(node, call.decode().await?).await?),
             ApiKey::CreateDelegationToken => {
                 call.respond(create_delegation_token::handle(node, version, call.decode().await?).await)

@@ -12,12 +12,13 @@ use crate::controller::{Controller, ControllerHandle};
 use crate::fatal::ExitReason;
 use crate::peers::Peers;
 use crate::security::outgoing::Outgoing;
+use crate::shard::Shard;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::node_messages::QuorumCall;
 use coreline_cluster::protections::Protections;
 use coreline_cluster::settings::dynamic_values;
 use coreline_config::shared_defaults::{self, Admitted, BrokerDefaults, COPY, FILE};
-use coreline_config::{BrokerConfig, Endpoint};
+use coreline_config::{AUTHORIZER_KEY, BrokerConfig, Endpoint};
 use coreline_formats::ids::BrokerId;
 use coreline_io::{IoErrorKind, IoResult, Runtime, TaskGroup, within};
 use futures_util::future::join_all;
@@ -178,6 +179,24 @@ pub(super) async fn adopt_later<R: Runtime>(rt: &R, node: &Node, handle: &Contro
 pub(super) fn check_protections(config: &BrokerConfig, image: &ClusterImage) -> Result<(), ServerError> {
     let reasons = Protections::of(image).dropped_by(config);
     if reasons.is_empty() { Ok(()) } else { Err(refused(reasons.join(". Besides, "))) }
+}
+
+/// Shuts down a broker that lacks the authorizer when its cluster gets the first ACL, and returns the refusal that its next startup
+/// meets. CreateAcls refuses that ACL, but cannot ask a broker that is starting or silent.
+pub(super) async fn stop_at_first_acl<R: Runtime>(shard: &Shard<R>) -> Result<(), ServerError> {
+    if shard.config.explicit(AUTHORIZER_KEY).is_some() {
+        return Ok(());
+    }
+    let has_acls = |image: &ClusterImage| Protections::of(image).has_acls;
+    if shard.controller.unless(has_acls, shard.shutdown.requested()).await.is_some() {
+        return Ok(());
+    }
+    let image = shard.image();
+    // The source of a mirror must not be able to stop this cluster. The mirror reports ACLs that have no effect here.
+    if image.mirrors.links.values().any(|link| link.extras.acls) {
+        return Ok(());
+    }
+    check_protections(&shard.config, &image).inspect_err(|_| shard.shutdown.request())
 }
 
 /// Refuses a broker that would stop the backups that only the files of the others enable.

@@ -7,7 +7,7 @@ use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 /// The code of an unknown resource type, pattern type, operation or permission.
 pub(in crate::handlers) const UNKNOWN: i8 = 0;
 /// The code that stands for any of them.
-const ANY: i8 = 1;
+pub(in crate::handlers) const ANY: i8 = 1;
 /// The pattern type that finds all ACLs about a resource.
 const MATCH: i8 = 2;
 

@@ -129,7 +129,7 @@ async fn handle_security<R: Runtime>(
     let version = request.header.api_version;
     Ok(match request.api.key {
         ApiKey::DescribeAcls => codec::encode(request, &describe_acls::handle(node, decode(request, body)?).await?),
-        ApiKey::CreateAcls => codec::encode(request, &create_acls::handle(node, decode(request, body)?).await?),
+        ApiKey::CreateAcls => codec::encode(request, &create_acls::handle(node, None, decode(request, body)?).await?),
         ApiKey::DeleteAcls => codec::encode(request, &delete_acls::handle(node, decode(request, body)?).await?),
         ApiKey::CreateDelegationToken => {
             codec::encode(request, &create_delegation_token::handle(node, version, decode(request, body)?).await)
