@@ -5,6 +5,7 @@ use super::create_partitions::add_partitions;
 use super::create_topics::create_topic;
 use super::mirror_lifecycle::{Changes, refuse};
 use super::policy_checks::shape_of;
+use super::protected_records::Protection;
 use super::{CommandError, Context, MorePartitions, NewTopic, PARTITIONS_PER_COMMAND_MAX};
 use crate::controller::core_placement::Placer;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
@@ -190,12 +191,14 @@ fn update_topic(
     }
     let changed = source.configs.iter().filter(|(key, value)| local.configs.get(*key) != value.as_ref());
     let resource = ConfigResource::Topic(local.id);
+    let mut protection = Protection::new(image, context.policies.defaults());
     let settings = changed.map(|(key, value)| {
         let record =
             MetadataRecord::ConfigChanged { resource: resource.clone(), name: key.clone(), value: value.clone() };
         if !EXPIRY.contains(&key.as_str()) {
             context.policies.check_settings(image, shape_of(local), &local.name, std::slice::from_ref(&record))?;
         }
+        protection.admit(std::slice::from_ref(&record))?;
         Ok(record)
     });
     let partitions = usize::try_from(source.partitions).is_ok_and(|count| count > local.partitions.len()).then(|| {

@@ -139,6 +139,20 @@ fn a_refused_change_of_a_mirrored_topic_holds_up_no_other() {
 }
 
 #[test]
+fn a_mirror_does_not_shorten_the_retention_of_a_protected_copy() {
+    fn follow(image: &mut ClusterImage, retention_ms: &str) -> Result<(), ErrorCode> {
+        let configs = [("retention.ms".to_owned(), Some(retention_ms.to_owned()))].into();
+        let topic = SourceTopic { name: "a".into(), partitions: 1, replicas: 1, configs, ..SourceTopic::default() };
+        result(image, &Command::Mirror("m".into(), MirrorCommand::FollowTopics { topics: vec![topic], now_ms: 0 }))
+    }
+    let image = &mut governed();
+    assert_eq!(result(image, &Command::Mirror("m".into(), MirrorCommand::Create(Box::<Link>::default()))), Ok(()));
+    assert_eq!(follow(image, "500"), Ok(()));
+    assert_eq!(set(image, topic("a"), &[(coreline_config::deletion::PROTECTION, "true")], false), Ok(()));
+    assert_eq!([follow(image, "30"), follow(image, "900")], [REFUSED, Ok(())]);
+}
+
+#[test]
 fn a_policy_belongs_to_the_whole_cluster_and_survives_alter_configs() {
     let (rule, image) = ([("coreline.policy.q.prefixes", "a")], &mut governed());
     assert_eq!(set(image, ResourceRef::Broker(Some(BrokerId(1))), &rule, false), Err(ErrorCode::InvalidRequest));
