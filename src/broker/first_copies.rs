@@ -15,7 +15,7 @@ use std::time::Duration;
 
 const FILE: &str = ".first-copies";
 /// The pause after a failed write.
-const RETRY: Duration = Duration::from_secs(5);
+const RETRY: Duration = Duration::from_secs(1);
 
 /// A handle to the list of a node.
 #[derive(Clone, Debug)]
@@ -32,6 +32,8 @@ struct List {
     is_unsaved: bool,
     /// True while a task writes the file until it is up to date.
     has_writer: bool,
+    /// Why the last write has failed, if it has.
+    failure: Option<String>,
 }
 
 impl FirstCopies {
@@ -44,18 +46,31 @@ impl FirstCopies {
     }
 
     /// Notes where a log ends before it begins to follow a leader.
-    pub(crate) async fn follows_from(&self, rt: &impl Runtime, image: &ClusterImage, id: PartitionId, end: Offset) {
-        if end == Offset(0) && self.is_behind(image, id) {
-            self.load(rt, image).await;
-            {
-                let mut list = self.list();
-                list.is_unsaved |= list.ids.insert(id);
-            }
-            // A full disk must not stop the replication to others.
-            if !self.save(rt).await {
-                self.save_later(rt);
-            }
+    ///
+    /// # Errors
+    /// The note is not durable yet. The log must not fetch anything, or a restart would make it look complete.
+    pub(crate) async fn follows_from(
+        &self,
+        rt: &impl Runtime,
+        image: &ClusterImage,
+        id: PartitionId,
+        end: Offset,
+    ) -> Result<(), String> {
+        if end != Offset(0) || !self.is_behind(image, id) {
+            return Ok(());
         }
+        self.load(rt, image).await;
+        {
+            let mut list = self.list();
+            list.is_unsaved |= list.ids.insert(id);
+        }
+        let _file = self.file.lock().await;
+        // Only the background task repeats a failed write: thousands of replicas may wait for it.
+        let failure = self.list().failure.clone();
+        if let Some(why) = failure {
+            return Err(why);
+        }
+        self.save(rt).await.inspect_err(|_| self.save_later(rt))
     }
 
     /// Forgets a replica that is in sync, or has left the node.
@@ -97,19 +112,18 @@ impl FirstCopies {
         }
     }
 
-    /// Writes the file if the list has changed, and returns false if that fails. One write serves all callers that wait for it.
-    async fn save(&self, rt: &impl Runtime) -> bool {
-        let _file = self.file.lock().await;
+    /// Writes the file if the list has changed. The caller holds its lock, so one write serves all callers that wait for that.
+    async fn save(&self, rt: &impl Runtime) -> Result<(), String> {
         if !std::mem::take(&mut self.list().is_unsaved) {
-            return true;
+            return Ok(());
         }
         let file = encode_log_ends(&self.list().ids.iter().map(|id| (*id, LogEnd::default())).collect());
         let written = rt.write_large_file_atomic(&self.config.data_dir.join(FILE), file.into()).await;
-        if let Err(error) = &written {
-            self.list().is_unsaved = true;
-            tracing::debug!("failed to save the list of first copies; will retry: {error}");
-        }
-        written.is_ok()
+        let written = written.map_err(|error| format!("the list of first copies cannot be saved: {error}"));
+        let mut list = self.list();
+        list.is_unsaved |= written.is_err();
+        list.failure = written.clone().err();
+        written
     }
 
     /// Has the file written in the background, until that succeeds.
@@ -124,7 +138,11 @@ impl FirstCopies {
         let (this, runtime) = (self.clone(), rt.clone());
         drop(rt.spawn(TaskGroup::Background, "save first copies", async move {
             loop {
-                if !this.save(&runtime).await {
+                let saved = {
+                    let _file = this.file.lock().await;
+                    this.save(&runtime).await
+                };
+                if saved.is_err() {
                     runtime.sleep(RETRY).await;
                 }
                 let mut list = this.list();
@@ -151,7 +169,7 @@ mod tests {
     use coreline_io::sim::{SimNode, SimOptions, SimWorld};
 
     #[test]
-    fn a_failed_write_is_repeated() {
+    fn a_copy_waits_until_a_failed_write_was_repeated() {
         let config = Arc::new(BrokerConfig::of(&[("log.dirs", SimNode::DATA_DIR)]));
         let id = PartitionId { topic: TopicId(uuid::Uuid::from_u128(1)), index: PartitionIndex(0) };
         let behind = PartitionImage { replicas: vec![BrokerId(config.node_id)].into(), ..PartitionImage::default() };
@@ -166,20 +184,21 @@ mod tests {
         node.put_file(&path, encode_log_ends(&Vec::new()).as_bytes());
         let copies = FirstCopies::new(config);
         let saved = || node.file_contents(&path).and_then(|file| decode_log_ends(&file)).map(|all| all.len());
-        for (before, after) in [(0, 1), (1, 0)] {
-            node.set_disk_capacity(Some(0));
-            world.block_on(async {
-                if after == 1 {
-                    copies.follows_from(&runtime, &image, id, Offset(0)).await;
-                } else {
-                    copies.forget(&runtime, id);
-                }
-            });
-            world.run_for(2 * RETRY);
-            assert_eq!(saved(), Some(before));
+        let may_fetch = || world.block_on(copies.follows_from(&runtime, &image, id, Offset(0))).is_ok();
+        let free_disk = || {
             node.set_disk_capacity(None);
             world.run_for(2 * RETRY);
-            assert_eq!(saved(), Some(after));
-        }
+        };
+        node.set_disk_capacity(Some(0));
+        assert_eq!((may_fetch(), may_fetch(), saved()), (false, false, Some(0)));
+        free_disk();
+        assert_eq!((saved(), may_fetch()), (Some(1), true));
+
+        node.set_disk_capacity(Some(0));
+        world.block_on(async { copies.forget(&runtime, id) });
+        world.run_for(2 * RETRY);
+        assert_eq!(saved(), Some(1));
+        free_disk();
+        assert_eq!(saved(), Some(0));
     }
 }

@@ -304,7 +304,13 @@ impl<R: Runtime> Follower<R> {
                 // A move has hidden the log meanwhile, so it cannot tell whether it lacks producers.
                 Ok(_) if store.log(id).local_end_offsets().is_none() => self.shard.runtime.sleep(AGAIN).await,
                 Ok((end, last_epoch)) => {
-                    self.shard.first_copies.follows_from(&self.shard.runtime, &self.shard.image(), id, end).await;
+                    let noted =
+                        self.shard.first_copies.follows_from(&self.shard.runtime, &self.shard.image(), id, end).await;
+                    if let Err(why) = noted {
+                        self.failed(id, why, next_step_here(ErrorCode::KafkaStorageError));
+                        self.shard.runtime.sleep(DISK_AGAIN).await;
+                        continue;
+                    }
                     let Some(leader) = self.leader_in(id, leader_epoch) else { break };
                     let lacks_producers = last_epoch.0 < 0 && store.log(id).lacks_producers();
                     let last_epoch = if lacks_producers { LeaderEpoch(LACKS_PRODUCERS) } else { last_epoch };
