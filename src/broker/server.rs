@@ -191,6 +191,7 @@ async fn run_first<R: Runtime>(
     controller.settled().await;
     let image = controller.hold_images();
     cluster_defaults::check_protections(config, &image)?;
+    Box::pin(cluster_defaults::check_retention(rt, config, &image)).await?;
     let Some(handlers) = open_on_all(&ctx, &node, router, (handle, image), &ports).await? else { return Ok(()) };
     let shard = Rc::clone(handlers.shard());
     shard.meters.controller_listener.get_or_init(|| Rc::clone(&observed.controller_listener));

@@ -2,12 +2,23 @@
 //! Startup and `coreline config check` both decide here.
 //!
 //! Only a key that is missing counts, as in a file that is older than the setting. Each message names the way to mean it.
+//!
+//! The controller cannot see the defaults in the files of brokers. So each broker notes those that it has applied, and refuses new
+//! ones with which a protected topic would lose records sooner.
 
 use crate::controller::ClusterImage;
-use crate::settings::cluster_values;
+use crate::settings::{cluster_values, dynamic_values};
+use coreline_config::deletion::{is_protected, protected_message};
+use coreline_config::retention::{Sources, defaults_of_file};
 use coreline_config::tiering::URL;
-use coreline_config::{AUTHORIZER_KEY, BrokerConfig, backup};
+use coreline_config::{AUTHORIZER_KEY, BrokerConfig, Source, backup};
+use coreline_formats::ids::BrokerId;
+use coreline_formats::log::checked_lines::comment_for;
 use coreline_security::keyring::{KEY, KeyId, KeyIds, OLD_KEYS};
+use std::collections::BTreeMap;
+
+/// The file in the metadata directory with the defaults for retention and compaction that the broker has applied last.
+pub const RETENTION_FILE: &str = "retention-defaults";
 
 /// Whether the credentials of a cluster are encrypted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -80,10 +91,91 @@ impl Protections {
     }
 }
 
+/// Returns the text of the [`RETENTION_FILE`] of a broker that applies these settings.
+pub fn retention_note(config: &BrokerConfig) -> String {
+    encode(&defaults_of_file(config))
+}
+
+fn encode(defaults: &BTreeMap<String, String>) -> String {
+    let values = defaults.iter().fold(String::new(), |text, (key, value)| text + key + "=" + value + "\n");
+    comment_for(&values) + &values
+}
+
+fn decode(note: &[u8]) -> Option<BTreeMap<String, String>> {
+    let text = std::str::from_utf8(note).ok()?;
+    let pairs = text.lines().skip(1).filter_map(|line| line.split_once('='));
+    let defaults: BTreeMap<String, String> = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+    (encode(&defaults) == text).then_some(defaults)
+}
+
+/// Compares the settings of a broker with the [note](retention_note) of those that it has applied before.
+///
+/// # Errors
+/// A protected topic would lose records sooner, or a corrupt note cannot tell.
+pub fn check_retention(image: &ClusterImage, config: &BrokerConfig, note: &[u8]) -> Result<(), String> {
+    let now = defaults_of_file(config);
+    if note == encode(&now).as_bytes() {
+        return Ok(());
+    }
+    let (before, dynamic) = (decode(note), dynamic_values(image, BrokerId(config.node_id)));
+    for topic in image.topics().filter(|topic| is_protected(&topic.configs)) {
+        let Some(before) = &before else {
+            return Err(format!(
+                "{} is corrupt, so this node cannot tell whether its settings delete records of the protected topic {} \
+                 sooner than before. If they do not, delete that file",
+                config.data_dir.join(RETENTION_FILE).display(),
+                topic.name
+            ));
+        };
+        let stored = Sources::default()
+            .with(Source::Topic, Some(&topic.configs))
+            .with(Source::DynamicBroker, dynamic.broker)
+            .with(Source::DynamicDefaultBroker, dynamic.default);
+        let [old, new] = [before, &now].map(|of_file| stored.clone().with(Source::StaticBroker, Some(of_file)));
+        if old.tightened(&new).is_some() {
+            let changed = before.iter().filter(|(key, value)| now.get(*key) != Some(*value));
+            let former: Vec<String> = changed.map(|(key, value)| format!("{key}={value}")).collect();
+            return Err(format!(
+                "this node's file would delete records sooner than with {}. Restore that, and change it once the topic has \
+                 its own value. {}",
+                former.join(", "),
+                protected_message(&topic.name)
+            ));
+        }
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::controller::{ConfigResource, MetadataRecord};
+    use coreline_config::deletion::PROTECTION;
+    use coreline_formats::ids::TopicId;
     use coreline_security::keyring::Keyring;
+
+    #[test]
+    fn a_file_does_not_shorten_the_life_of_protected_records() {
+        let id = TopicId(uuid::Uuid::from_u128(1));
+        let mut image = ClusterImage::from_records(1, &[MetadataRecord::TopicCreated { id, name: "t".into() }]);
+        let set = |name: &str, value: &str| MetadataRecord::ConfigChanged {
+            resource: ConfigResource::Topic(id),
+            name: name.into(),
+            value: Some(value.into()),
+        };
+        let config = |hours: &str| BrokerConfig::of(&[("log.retention.hours", hours)]);
+        let note = retention_note(&config("48"));
+        let corrupt = note.replace("=1728", "=0728");
+        let starts = |image: &ClusterImage| {
+            [("1", &note), ("48", &note), ("-1", &note), ("48", &corrupt)]
+                .map(|(hours, note)| check_retention(image, &config(hours), note.as_bytes()).is_ok())
+        };
+        assert_eq!(starts(&image), [true; 4]);
+        image.apply(&set(PROTECTION, "true"));
+        assert_eq!(starts(&image), [false, true, true, false]);
+        image.apply(&set("retention.ms", "5000"));
+        assert_eq!(starts(&image), [true, true, true, false]);
+    }
 
     #[test]
     fn only_a_missing_key_drops_a_protection() {

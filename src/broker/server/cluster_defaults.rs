@@ -15,7 +15,7 @@ use crate::security::outgoing::Outgoing;
 use crate::shard::Shard;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::node_messages::QuorumCall;
-use coreline_cluster::protections::Protections;
+use coreline_cluster::protections::{self, Protections, RETENTION_FILE};
 use coreline_cluster::settings::dynamic_values;
 use coreline_config::shared_defaults::{self, Admitted, BrokerDefaults, COPY, FILE};
 use coreline_config::{AUTHORIZER_KEY, BrokerConfig, Endpoint};
@@ -179,6 +179,26 @@ pub(super) async fn adopt_later<R: Runtime>(rt: &R, node: &Node, handle: &Contro
 pub(super) fn check_protections(config: &BrokerConfig, image: &ClusterImage) -> Result<(), ServerError> {
     let reasons = Protections::of(image).dropped_by(config);
     if reasons.is_empty() { Ok(()) } else { Err(refused(reasons.join(". Besides, "))) }
+}
+
+/// Refuses a broker whose file would make a protected topic lose records sooner than at its last startup, and notes what it has now.
+pub(super) async fn check_retention<R: Runtime>(
+    rt: &R,
+    config: &BrokerConfig,
+    image: &ClusterImage,
+) -> Result<(), ServerError> {
+    let (path, now) = (config.data_dir.join(RETENTION_FILE), protections::retention_note(config));
+    match rt.read_file(&path).await {
+        Ok(note) if note[..] == *now.as_bytes() => return Ok(()),
+        Err(error) if error.kind == IoErrorKind::NotFound => {}
+        // One that cannot be read counts as corrupt.
+        note => protections::check_retention(image, config, &note.unwrap_or_default()).map_err(refused)?,
+    }
+    // A broker must start on a full disk, so that space can be freed.
+    if let Err(error) = rt.write_file_atomic(&path, now.as_bytes()).await {
+        tracing::warn!("failed to note the defaults for retention; will retry at the next startup: {error}");
+    }
+    Ok(())
 }
 
 /// Shuts down a broker that lacks the authorizer when its cluster gets the first ACL, and returns the refusal that its next startup

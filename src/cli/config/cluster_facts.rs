@@ -14,7 +14,7 @@ use coreline_client::{ClusterAccess, Trouble, acls, check_code, error_reason, mi
 use coreline_cluster::controller::meta_properties::MetaProperties;
 use coreline_cluster::controller::raft_log::has_log;
 use coreline_cluster::controller::required_levels::{self, Blocker, RELEASE};
-use coreline_cluster::protections::{Encryption, Protections};
+use coreline_cluster::protections::{Encryption, Protections, RETENTION_FILE, check_retention};
 use coreline_config::shared_defaults::BrokerDefaults;
 use coreline_config::{BrokerConfig, DynamicValues, Source, deletion, tiering};
 use coreline_connection::Client;
@@ -44,6 +44,8 @@ pub(super) struct ClusterFacts {
     pub(super) stored: BTreeMap<String, String>,
     /// Those for this broker; empty unless its metadata were read.
     pub(super) stored_for_node: BTreeMap<String, String>,
+    /// Why the node's defaults would endanger a protected topic; `None` unless its metadata were read.
+    pub(super) shortened_retention: Option<String>,
     /// Each topic, and whether it is protected from deletion.
     pub(super) topics: BTreeMap<String, bool>,
     /// The names of its mirrors.
@@ -76,7 +78,9 @@ impl ClusterFacts {
             Blocker::OldVoter(voter) => voter.node.0 != config.node_id,
             Blocker::SilentVoter(_) => false,
         };
+        let note = read_if_there(&config.data_dir.join(RETENTION_FILE)).ok().flatten();
         Ok(Some(Self {
+            shortened_retention: note.and_then(|note| check_retention(&image, config, &note).err()),
             id: found.cluster_id,
             // Earlier releases write the file without it.
             is_older: checksum_in_comment(&file).is_none(),
@@ -149,6 +153,7 @@ impl ClusterFacts {
             brokers: registered,
             stored,
             stored_for_node: BTreeMap::new(),
+            shortened_retention: None,
             mirrors: mirrors.into_iter().map(|mirror| mirror.name).collect(),
             missing_levels,
             too_old,
@@ -173,7 +178,7 @@ impl ClusterFacts {
             encryption: read.encryption,
         };
         let too_old = if own.too_old.is_empty() { self.too_old } else { own.too_old };
-        Self { protections, too_old, ..self }
+        Self { protections, too_old, shortened_retention: own.shortened_retention, ..self }
     }
 
     pub(super) fn dynamic(&self) -> DynamicValues<'_> {

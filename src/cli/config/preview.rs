@@ -52,6 +52,7 @@ impl Preview {
             self.notes.extend(admitted.and_then(|admitted| admitted.warning));
         }
         self.refusals.extend(facts.protections.dropped_by(config));
+        self.refusals.extend(facts.shortened_retention.clone());
         let waits =
             |old: &String| format!("this node would serve nothing until all others run {RELEASE} or later. {old}");
         self.refusals.extend(facts.too_old.iter().map(waits));

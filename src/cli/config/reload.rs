@@ -1,10 +1,13 @@
 //! SIGHUP: the node reads its file again.
 
+use crate::log::data_dir::{topics, write_file};
 use crate::start::StartArgs;
 use crate::table::joined;
+use coreline_cluster::protections::{RETENTION_FILE, check_retention, retention_note};
 use coreline_config::{BrokerConfig, Reloaded};
 use coreline_shards::signals;
 use rustix::process::{Signal, getpid, kill_process};
+use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, stderr};
 use std::mem::take;
 
@@ -37,7 +40,7 @@ fn reload(args: &StartArgs, config: &BrokerConfig) {
         loaded.mistyped.iter().for_each(|mistyped| tracing::warn!("{mistyped}"));
         loaded.config.map_err(|errors| joined(errors, "; "))
     });
-    let later = match loaded {
+    let later = match loaded.and_then(|later| guard_protected_topics(config, &later).map(|()| later)) {
         Ok(later) => later,
         Err(why) => {
             tracing::error!("failed to reload {}; no setting has changed: {why}", path.display());
@@ -54,6 +57,22 @@ fn reload(args: &StartArgs, config: &BrokerConfig) {
     if !need_restart.is_empty() {
         tracing::warn!("restart to apply the new values of {}", need_restart.join(", "));
     }
+}
+
+/// Refuses defaults with which a protected topic would lose records sooner, and notes any others for the next startup.
+fn guard_protected_topics(config: &BrokerConfig, later: &BrokerConfig) -> Result<(), String> {
+    later.inherit(config.inherit(BTreeMap::new()));
+    let (before, after) = (retention_note(config), retention_note(later));
+    if before == after || !config.quorum.is_broker {
+        return Ok(());
+    }
+    check_retention(&topics(&config.data_dir), later, before.as_bytes())?;
+    let path = config.data_dir.join(RETENTION_FILE);
+    // A lower retention may be what frees a full disk.
+    if let Err(error) = write_file(&path, after.as_bytes()) {
+        tracing::warn!("failed to write {}; will retry at the next startup: {error}", path.display());
+    }
+    Ok(())
 }
 
 fn notices(config: &BrokerConfig) -> Vec<String> {

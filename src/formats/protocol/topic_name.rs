@@ -28,6 +28,7 @@ pub const BROKER_ENTRIES: &[&str] = &[
     "segment-lists",
     "future-replicas",
     "replica-placement",
+    "retention-defaults",
 ];
 
 /// Suffix of the directory of a deleted partition, until it is removed.

@@ -1,6 +1,7 @@
 """`coreline config check` says what a startup would refuse, and what an upgrade changes."""
 
 import json
+import signal
 
 import pytest
 
@@ -35,6 +36,18 @@ def test_the_check_names_what_startup_refuses(node, home):
     node.spawn()
     assert node.wait() == 2 and all(error in node.output() for error in errors)
     assert attempt(BINARY, "config", "check", "--config", node.config, *elsewhere).returncode == 1, "nobody responds"
+
+
+def test_a_file_cannot_lower_the_retention_of_a_protected_topic(node):
+    node.run("topic", "create", "orders", "--config", "coreline.deletion.protection=true")
+    node.configure("log.retention.ms=30")
+    [error] = check(node)["errors"]
+    assert "log.retention.ms=604800000" in error and "'orders' is protected" in error
+    node.signal(signal.SIGHUP)
+    until("the reload is refused", lambda: f"no setting has changed: {error}" in node.output())
+    node.stop()
+    node.spawn()
+    assert node.wait() == 2 and error in node.output()
 
 
 @pytest.mark.settings("log.retention.hours=48", "message.max.bytes=5000")
