@@ -5,7 +5,7 @@
 //! | --- | --- |
 //! | the grouped help, the examples, and the tests of the rules | `command_tree` |
 //! | `--dry-run` | `dry_run` |
-//! | refusing until a flag is given; the records that a change deletes; the groups that it misleads | `refusal`; `record_loss`; `running_groups` |
+//! | refusing until a flag is given; the records that a change deletes | `refusal`; `record_loss` |
 //! | durations and sizes | `units` |
 //! | tables; escaped output | `table`; `terminal` |
 
@@ -60,7 +60,6 @@ mod refusal;
 mod registry;
 mod restore;
 mod role;
-mod running_groups;
 mod schema;
 mod secret_text;
 mod self_test;

@@ -13,6 +13,7 @@
 //! | `topic_volumes` | the bytes and records that topics hold |
 //! | `topic_use`, `lateness` | who uses topics; how late groups are |
 //! | `trash`, `last_backup` | the deleted topics; the backups |
+//! | `running_groups` | the groups that a topic would mislead if it came back |
 //! | `settings` | change settings of topics and brokers |
 //! | `users`, `acls`, `quotas` | SCRAM credentials, ACLs and client quotas |
 //! | `audit` | search the audit log |
@@ -80,6 +81,7 @@ pub mod record_json;
 pub mod record_reader;
 pub mod record_sender;
 pub mod removed_brokers;
+pub mod running_groups;
 pub mod settings;
 pub mod slow_requests;
 pub mod status;

@@ -3,14 +3,13 @@
 use super::denials;
 use crate::dry_run::DryRun;
 use crate::refusal::refusal;
-use crate::running_groups;
 use crate::table::{lines, table};
 use crate::terminal::note;
 use crate::units::setting;
 use coreline_client::balance::time_in_words;
 use coreline_client::in_words::{counted, printable};
 use coreline_client::trash::{contents, id_of, problems, send};
-use coreline_client::{ClusterAccess, now_ms};
+use coreline_client::{ClusterAccess, now_ms, running_groups};
 use coreline_connection::Client;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::{decode_id, encode_id};
@@ -45,6 +44,13 @@ pub(super) struct UndeleteArgs {
     accept_loss: bool,
     #[command(flatten)]
     dry_run: DryRun,
+}
+
+impl UndeleteArgs {
+    /// Returns the names that the topics get.
+    fn next_names(&self) -> Vec<&str> {
+        self.names.iter().map(|name| self.new_name.as_ref().unwrap_or(name).as_str()).collect()
+    }
 }
 
 #[derive(Debug, clap::Args)]
@@ -125,16 +131,10 @@ fn check_names(
     if args.force {
         return Ok(());
     }
-    // Consumers go on correctly in the only topic that has had its name.
-    let trash = contents(client)?;
-    let has_namesake =
-        |name: &&String| held.contains_key(*name) || trash.iter().filter(|one| one.name == **name).count() > 1;
-    let shared: Vec<&str> = match &args.new_name {
-        Some(name) => vec![name],
-        None => args.names.iter().filter(has_namesake).map(String::as_str).collect(),
-    };
-    objections.extend(running_groups::objection(access, &shared));
+    // Any name may have had another topic since the deletion: a purged one leaves no trace.
+    objections.extend(running_groups::objection(access, &args.next_names()));
     if !held.is_empty() {
+        let trash = contents(client)?;
         let newer = client.metadata(Some(&held.keys().map(String::as_str).collect::<Vec<_>>()))?.topics;
         let is_meant = |one: &&TrashedTopic| args.names.contains(&one.name) && args.id.is_none_or(|id| id.0 == one.id);
         for returning in trash.iter().filter(is_meant) {
@@ -176,8 +176,8 @@ fn note_effects(topic: &TrashedTopic, name: &str) {
 
 /// Returns the ids of the topics that have the wanted names now, by name.
 fn holders(client: &mut Client, args: &UndeleteArgs) -> Result<BTreeMap<String, TopicId>, String> {
-    let names: Vec<&str> = args.names.iter().map(|name| args.new_name.as_ref().unwrap_or(name).as_str()).collect();
-    let found = client.metadata(Some(&names))?.topics.into_iter().filter(|(_, topic)| topic.error_code == 0);
+    let found =
+        client.metadata(Some(&args.next_names()))?.topics.into_iter().filter(|(_, topic)| topic.error_code == 0);
     Ok(found.map(|(name, topic)| (name, TopicId(topic.id))).collect())
 }
 

@@ -429,6 +429,6 @@ fn status_of(refusal: &Refusal) -> StatusCode {
 }
 
 /// Refuses an action that would change nothing, or that the state of the cluster forbids.
-fn conflict(why: impl Into<String>) -> Refusal {
+pub(super) fn conflict(why: impl Into<String>) -> Refusal {
     Refusal::new(StatusCode::CONFLICT, why)
 }

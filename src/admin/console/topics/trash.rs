@@ -2,14 +2,14 @@
 
 use crate::answer::Refusal;
 use crate::app::{App, Work};
-use crate::console::actions::{Action, Command, Control, Field, Input, Needs, Offer, Plan};
+use crate::console::actions::{Action, Command, Control, Field, Input, Needs, Offer, Plan, conflict};
 use crate::console::page_elements::{Mood, address, moment, notice, pager, rows_of_page, table};
 use crate::console::{Page, Tab};
 use crate::request::Asked;
 use coreline_client::groups::share::age_in_words;
 use coreline_client::in_words::counted;
-use coreline_client::now_ms;
 use coreline_client::trash::{contents, id_of, problems, send};
+use coreline_client::{now_ms, running_groups};
 use coreline_connection::Client;
 use coreline_formats::log::partition_metadata::decode_id;
 use coreline_formats::protocol::manage_trash::{self, ManageTrashRequest, TrashedTopic};
@@ -79,6 +79,10 @@ async fn undelete(input: Input) -> Result<Plan, Refusal> {
         @if topic.was_mirrored { (notice(Mood::Doubtful, "It was a mirrored topic, and comes back as an ordinary one.")) }
     };
     let command = Command::new("coreline topic undelete").argument(&name).flag("id", &id);
+    let wanted = name.clone();
+    if let Some(why) = input.work(move |work| Ok(running_groups::objection(&work.access, &[wanted.as_str()]))).await? {
+        return Err(conflict(format!("{why}. If that is intended, run: {}", command.switch("force"))));
+    }
     let apply = input.call(move |client| Ok(send(client, &request)?));
     Ok(Plan::leading_to(address(&["console", "topics", &name], &[]), effect, command, apply))
 }

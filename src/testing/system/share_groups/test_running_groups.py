@@ -1,9 +1,11 @@
 """A name gets no other history under a running Streams group, even while the group has no tasks."""
 
+import json
 import socket
 import struct
 
 import pytest
+import requests
 
 from harness.nodes import BINARY, attempt, until
 
@@ -25,7 +27,7 @@ def join(node):
         return int.from_bytes(stream.read(int.from_bytes(stream.read(4)))[9:11])
 
 
-@pytest.mark.settings("coreline.topic.trash.ms=600000", "offsets.topic.num.partitions=1")
+@pytest.mark.settings("coreline.topic.trash.ms=600000", "offsets.topic.num.partitions=1", "coreline.http.listener=127.0.0.1:0", "coreline.http.console.actions=on")
 def test_a_topic_does_not_return_under_a_streams_group_that_waits_for_it(node):
     node.run("topic", "create", "old")
     node.run("group", "reset", "other", "--topic", "old", "--to-earliest", "--execute")
@@ -33,3 +35,17 @@ def test_a_topic_does_not_return_under_a_streams_group_that_waits_for_it(node):
     until("the application has joined", lambda: join(node) == 0)
     refused = attempt(BINARY, "topic", "undelete", "old", "--as", "input", "--bootstrap-server", node.address)
     assert refused.returncode == 1 and "group app has members that subscribe to input" in refused.stderr, refused
+
+    # The trash cannot tell whether the name has had another topic in the meantime.
+    node.run("topic", "undelete", "old", "--as", "input", "--force")
+    node.run("topic", "delete", "input")
+    assert join(node) == 0
+    refused = attempt(BINARY, "topic", "undelete", "input", "--bootstrap-server", node.address)
+    assert refused.returncode == 1 and "group app has members" in refused.stderr, refused
+    [trashed] = json.loads(node.run("topic", "trash", "--json"))
+    url = "http://" + node.http_address.removeprefix("http://")
+    with requests.Session() as browser:
+        browser.trust_env = False
+        form = {"topic": "input", "id": trashed["id"], "step": "apply"}
+        page = browser.post(f"{url}/console/actions/undelete-topic", data=form, headers={"Origin": url}, timeout=60)
+    assert page.status_code == 409 and "group app has members" in page.text, page.text

@@ -31,7 +31,7 @@ with single(*BACKUPS, f"coreline.topic.trash.ms={3600000 * CONTROL}", "coreline.
         consumers[name].subscribe(["orders", "other"])
         until(f"group {name} has a member", lambda: consumers[name].poll(0.1) is None and consumers[name].assignment())
     if CONTROL:
-        cluster.run("topic", "undelete", "orders")
+        cluster.run("topic", "undelete", "orders", "--force")
     else:
         plan = json.loads(cluster.run("restore", "--config", cluster[1].config, "--topic", "orders", "--as", "orders", "--execute", "--force", "--json"))
         assert {group["group"]: group["backlog"] for group in plan["groups"]} == dict.fromkeys(groups, 600), plan

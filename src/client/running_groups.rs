@@ -2,10 +2,9 @@
 //! name, and would skip or repeat records. A running share group leaves its unfinished jobs behind, and begins at the end of a
 //! topic that it does not know.
 
-use crate::table::joined;
-use coreline_client::groups::share::SHARE;
-use coreline_client::groups::{Description, Groups};
-use coreline_client::{ClusterAccess, Trouble};
+use super::groups::share::SHARE;
+use super::groups::{Description, Groups};
+use super::{ClusterAccess, Trouble};
 use coreline_connection::{Client, retry};
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::DescribeClusterRequest;
@@ -16,16 +15,13 @@ const REBALANCE_WITHIN: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_millis(200);
 
 /// Returns why these names must not get another history now.
-pub(crate) fn objection(access: &ClusterAccess, topics: &[&str]) -> Option<String> {
-    if topics.is_empty() {
-        return None;
-    }
+pub fn objection(access: &ClusterAccess, topics: &[&str]) -> Option<String> {
     match subscribers(access, topics) {
         Ok(found) if found.is_empty() => None,
         Ok(found) => Some(format!(
             "{}. Running consumers keep their positions in the previous topic of a name, and would skip or repeat records, so \
              stop them first",
-            joined(found, ", and ")
+            found.join(", and ")
         )),
         Err(why) => Some(format!("running consumers would skip or repeat records, and the groups are unknown: {why}")),
     }
