@@ -11,10 +11,11 @@ mod recover;
 
 use super::CommonArgs;
 use crate::dry_run::DryRun;
+use crate::refusal::refusal;
 use crate::table::joined;
 use coreline_client::in_words::not_found;
 use coreline_client::quorum::{
-    NewVoter, Quorum, Replica, add_voter, progress_in_words, refuse_two_voters, remove_voter,
+    NewVoter, Quorum, Replica, add_voter, objection_to_voters, progress_in_words, remove_voter,
 };
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
@@ -82,8 +83,7 @@ pub(crate) fn run(args: &QuorumArgs) -> Result<String, String> {
             let mut client = connect()?;
             let quorum = Quorum::describe(&mut client)?;
             if !allow_two_voters && quorum.voters.iter().all(|known| known.id != voter.id) {
-                let command = format!("coreline quorum add --config {}", config.display());
-                refuse_two_voters(quorum.voters.len() + 1, &command)?;
+                refuse_two_voters(quorum.voters.len() + 1)?;
             }
             let note = if dry_run.is_on {
                 check_new_voter(&quorum, &voter).map(|()| None)?
@@ -102,13 +102,18 @@ pub(crate) fn run(args: &QuorumArgs) -> Result<String, String> {
                 return Err(format!("node {node} is the only voter: add another voter first"));
             }
             if !allow_two_voters {
-                refuse_two_voters(quorum.voters.len() - 1, &format!("coreline quorum remove {node}"))?;
+                refuse_two_voters(quorum.voters.len() - 1)?;
             }
             let note = if dry_run.is_on { None } else { remove_voter(&mut client, *node, voter.directory)? };
             Ok(changed(*node, false, note.as_deref(), *dry_run, as_json))
         }
         Action::Recover(args) => recover::run(args, as_json),
     }
+}
+
+/// Refuses a change after which the quorum has 2 voters.
+pub(crate) fn refuse_two_voters(count_after: usize) -> Result<(), String> {
+    objection_to_voters(count_after).map_or(Ok(()), |why| Err(refusal(why, &["--allow-two-voters"])))
 }
 
 /// Refuses a controller that the active one would not add.

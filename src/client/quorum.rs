@@ -177,19 +177,12 @@ pub struct NewVoter {
     pub listeners: Vec<NamedAddress>,
 }
 
-/// Refuses a change after which the quorum has 2 voters. `command` is the command line that makes the change.
-///
-/// # Errors
-/// The message for the user, which ends with the command that is not refused.
-pub fn refuse_two_voters(voters_after: usize, command: &str) -> Result<(), String> {
-    if voters_after != 2 {
-        return Ok(());
-    }
-    Err(format!(
-        "the controller quorum would have 2 voters, and stop whenever either of them is down. To keep 3, add another voter \
-         with `coreline quorum add` before you remove one. If 2 are meant, as on the way to 1 or 3, run: {command} \
-         --allow-two-voters"
-    ))
+/// Objects to a change after which the quorum has 2 voters.
+pub fn objection_to_voters(count_after: usize) -> Option<&'static str> {
+    (count_after == 2).then_some(
+        "the controller quorum would have 2 voters, and stop whenever either of them is down. That suits only the way to 1 \
+         or 3. To keep 3, add another voter with `coreline quorum add` before you remove one",
+    )
 }
 
 /// Gives a controller a vote, and waits until the change is complete. Returns what the controllers say about it, if

@@ -11,6 +11,7 @@ mod mirrored_topics;
 mod requests;
 
 use crate::dry_run::DryRun;
+use crate::refusal::refusal;
 use crate::table::lines;
 use crate::terminal::{self, note};
 use crate::{CommonArgs, print_error, text_input, units};
@@ -110,7 +111,7 @@ fn apply(args: &ApplyArgs) -> Result<ExitCode, String> {
     let result = match (changes.is_empty(), args.dry_run.is_on) {
         (true, _) => "The cluster matches the file.".to_owned(),
         (false, true) if unaccepted.is_empty() => format!("Would make {count}."),
-        (false, true) => format!("Would make {count}, with {unaccepted}."),
+        (false, true) => format!("Would make {count}, with {}.", unaccepted.join(" and ")),
         (false, false) if unaccepted.is_empty() => {
             let failed = terminal::with_clock(None, || requests::send(&mut cluster.client, &file, &plan, Mode::Apply));
             match failed {
@@ -119,7 +120,7 @@ fn apply(args: &ApplyArgs) -> Result<ExitCode, String> {
                 Err(why) => return Err(format!("{why}; {INTERRUPTED}")),
             }
         }
-        (false, false) => return Err(format!("{UNCHANGED}: if the warnings above are intended, add {unaccepted}")),
+        (false, false) => return Err(refusal("the file has the effects in the warnings above", &unaccepted)),
     };
     let output = if args.common.json { to_json(&changes, &plan, &findings).to_string() } else { result };
     terminal::print(&(output + "\n"))?;
@@ -161,7 +162,7 @@ fn compare(args: &ApplyArgs, file: &File, cluster: &mut Cluster) -> Result<(Plan
 }
 
 /// Prints the difference and its consequences. Returns the flags that the command lacks.
-fn report(args: &ApplyArgs, changes: &[Change], plan: &Plan, findings: &Findings) -> Result<String, String> {
+fn report(args: &ApplyArgs, changes: &[Change], plan: &Plan, findings: &Findings) -> Result<Vec<&'static str>, String> {
     if !args.common.json {
         terminal::print(&lines(changes.iter().map(ToString::to_string)))?;
     }
@@ -175,7 +176,7 @@ fn report(args: &ApplyArgs, changes: &[Change], plan: &Plan, findings: &Findings
         (findings.losses.len() + findings.lowered.len() > 0 && !args.accept_loss).then_some("--accept-loss"),
         (!findings.exposures.is_empty() && !args.accept_exposure).then_some("--accept-exposure"),
     ];
-    Ok(flags.into_iter().flatten().collect::<Vec<_>>().join(" and "))
+    Ok(flags.into_iter().flatten().collect())
 }
 
 fn note_some(all: impl ExactSizeIterator<Item = String>) {

@@ -5,11 +5,12 @@ use super::output::{Report, Status};
 use super::{TIMEOUT, TaskArgs, WINDOW, connect};
 use crate::CommonArgs;
 use crate::dry_run::DryRun;
+use crate::quorum::refuse_two_voters;
 use crate::table::joined;
 use coreline_client::Trouble;
 use coreline_client::balance::{Balancer, moves_in_words};
 use coreline_client::in_words::{counted, not_found};
-use coreline_client::quorum::{Quorum, refuse_two_voters};
+use coreline_client::quorum::Quorum;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::balance::{Action, BrokerRow, DescribeBalanceResponse, Scope};
 use std::time::Duration;
@@ -204,8 +205,7 @@ fn check_remaining_voters(
     if !staying.contains(&node) {
         return Ok(());
     }
-    let flag = if action == Action::DecommissionUnknown { " --allow-unknown" } else { "" };
-    refuse_two_voters(staying.len() - 1, &format!("coreline broker decommission {node}{flag}"))
+    refuse_two_voters(staying.len() - 1)
 }
 
 fn decommission(balancer: &mut Balancer, action: Action, node: i32, task: &TaskArgs) -> Result<Report, String> {

@@ -30,10 +30,10 @@ pub(super) fn check_loss(
 /// Refuses a deletion as a whole if it names an internal topic, as the output of `topic list` does.
 pub(super) fn check_not_internal(names: &[String]) -> Result<(), String> {
     if let Some(name) = names.iter().find(|name| is_of_brokers(name)) {
-        return Err(format!(
-            "{name} is an internal topic, without which the cluster loses offsets, transactions or its audit log; nothing was \
-             deleted. Leave it out, or add --force"
-        ));
+        let what = format!(
+            "{name} is an internal topic, without which the cluster loses offsets, transactions or its audit log"
+        );
+        return Err(refusal(&what, &["--force"]));
     }
     match names.iter().find(|name| is_internal(name)) {
         Some(name) => Err(refusal(&format!("deleting {name} deletes all schemas of the registry"), &["--force"])),

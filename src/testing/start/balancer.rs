@@ -59,7 +59,7 @@ fn brokers_are_balanced_rebooted_and_decommissioned() {
     first.ok(&["topic", "delete", "t"], "");
     for more in ["--dry-run", "--no-wait"] {
         let refused = first.fails(&["broker", "decommission", "3", more], "");
-        assert!(refused.contains("run: coreline broker decommission 3 --allow-two-voters"), "{refused}");
+        assert!(refused.contains(more) && refused.contains("add --allow-two-voters"), "{refused}");
     }
     let left = first.json(&["broker", "decommission", "3", "--allow-two-voters", "--json"]);
     assert_eq!((column(&left, "id"), column(&left, "replicas")), (json!([1, 2]), json!([6, 6])));

@@ -211,7 +211,7 @@ fn a_single_node_with_records_becomes_the_first_of_three() {
     assert_eq!(third.values("t"), expected(0..20), "{}", first.log());
     third.stop();
     let refused = first.fails(&["quorum", "remove", "3"], "");
-    assert!(refused.contains("run: coreline quorum remove 3 --allow-two-voters"), "{refused}");
+    assert!(refused.contains(&first.address) && refused.trim_end().ends_with(" --allow-two-voters"), "{refused}");
     let said = first.ok(&["quorum", "remove", "3", "--allow-two-voters"], "");
     assert!(said.contains("would rejoin") && said.contains("has two voters"), "{said}");
     let said = first.ok(&["quorum", "describe"], "");

@@ -7,7 +7,7 @@ use crate::console::balancing::{DECOMMISSIONING, MAINTENANCE, moves, obstacles};
 use crate::console::page_elements::address;
 use coreline_client::balance::{Balancer, moves_in_words};
 use coreline_client::in_words::counted;
-use coreline_client::quorum::refuse_two_voters;
+use coreline_client::quorum::objection_to_voters;
 use coreline_formats::protocol::balance::{Action as Task, BrokerRow, DescribeBalanceResponse, Scope};
 use coreline_security::acl_binding::Operation;
 use maud::{Html, html};
@@ -177,8 +177,11 @@ async fn decommission(input: Input) -> Result<Plan, Refusal> {
     let (BrokerRow { id, is_voter, .. }, state) = dry_run_on_broker(&input, Task::Decommission, None).await?;
     let voters = input.image.voters.values().map(|voter| voter.node);
     let staying: Vec<i32> = voters.filter(|node| !input.image.balancing.is_leaving(*node)).map(|node| node.0).collect();
-    if staying.contains(&id) {
-        refuse_two_voters(staying.len() - 1, &format!("coreline broker decommission {id}")).map_err(conflict)?;
+    if staying.contains(&id)
+        && let Some(why) = objection_to_voters(staying.len() - 1)
+    {
+        let command = format!("coreline broker decommission {id} --allow-two-voters");
+        return Err(conflict(format!("{why}. If that is intended, run: {command}")));
     }
     let effect = html! {
         p { "All replicas will move off broker " (id) ": " (moves_in_words(&state.planned)) "." }
