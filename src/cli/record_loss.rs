@@ -1,5 +1,6 @@
 //! Counts the records that a change would delete, for `topic alter`, `setting` and `apply`. `coreline_config::retention` has the rules.
 
+use crate::acl::acls_of;
 use crate::refusal::refusal;
 use crate::table::joined;
 use crate::terminal::note;
@@ -8,16 +9,17 @@ use coreline_client::in_words::counted;
 use coreline_client::leaders::Leaders;
 use coreline_client::settings::TOPIC;
 use coreline_client::topic_changes::check;
-use coreline_client::{ClusterAccess, Trouble, grouped, now_ms, str_bytes};
+use coreline_client::{ClusterAccess, Trouble, acls, error_reason, grouped, now_ms, str_bytes};
 use coreline_config::Source;
 use coreline_config::deletion::{PROTECTION, is_protected, protected_message};
 use coreline_config::retention::{Changes, Cut, KEYS, Log, Sources, decides};
 use coreline_connection::{Client, OffsetSpec};
 use coreline_formats::error_code::ErrorCode;
+use coreline_security::acl_binding::{PatternKind, ResourceKind};
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Setting;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The topics in one DescribeConfigs request. Each takes about 3 KiB in the response.
@@ -29,6 +31,9 @@ const SOON_MS: i64 = 60_000;
 /// The leader of a new partition is ready within moments.
 const ATTEMPTS: u32 = 10;
 const PAUSE: Duration = Duration::from_millis(200);
+
+/// Stands among the [`Losses`] for the topics that no listing shows to the user.
+pub(crate) const HIDDEN: &str = "topics that you may not describe";
 
 /// The topics that would lose records, each with their number; `None` if a leader has not told it.
 pub(crate) type Losses = BTreeMap<String, Option<i64>>;
@@ -78,6 +83,25 @@ pub(crate) fn cuts(
         cuts.extend(cut.map(|cut| (name.to_owned(), cut)));
     })?;
     Ok(cuts)
+}
+
+/// Returns false if the cluster can have topics that the user may not describe, and that [`cuts`] therefore misses.
+///
+/// Metadata refuses such a name whether or not it has a topic. Names that match the same ACLs fare alike, so one of each kind is tried.
+pub(crate) fn sees_all_topics(client: &mut Client) -> Result<bool, String> {
+    let all = match acls::describe(client, &BTreeSet::new(), error_reason) {
+        Err(Trouble::Refused(code, _)) if code == ErrorCode::SecurityDisabled.code() => return Ok(true),
+        Err(Trouble::Refused(code, _)) if code == ErrorCode::ClusterAuthorizationFailed.code() => return Ok(false),
+        all => all?,
+    };
+    // No topic has a tilde, so such a name matches only prefixes and the wildcard.
+    let mut names = BTreeSet::from(["~".to_owned()]);
+    for acl in acls_of(&all).filter(|acl| acl.resource == ResourceKind::Topic) {
+        names.insert(if acl.pattern == PatternKind::Prefixed { acl.name + "~" } else { acl.name });
+    }
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    let topics = client.metadata(Some(&names))?.topics;
+    Ok(topics.values().all(|topic| topic.error_code != ErrorCode::TopicAuthorizationFailed.code()))
 }
 
 /// Asks the leaders how many records the cuts put at risk.

@@ -145,9 +145,13 @@ fn check_loss(args: &SettingArgs, client: &mut Client, changes: &[(&str, Option<
         matches!(args.action, Action::Set { accept_loss: true, .. } | Action::Reset { accept_loss: true, .. });
     let source = if args.broker.is_some() { Source::DynamicBroker } else { Source::DynamicDefaultBroker };
     let access = args.common.access(TIMEOUT)?;
-    match record_loss::cuts(client, BTreeMap::new(), (source, &changes))
-        .and_then(|cuts| record_loss::count(&access, &cuts))
-    {
+    let count = |client: &mut Client| -> Result<record_loss::Losses, String> {
+        if !record_loss::sees_all_topics(client)? {
+            return Err(format!("it also applies to {}", record_loss::HIDDEN));
+        }
+        record_loss::count(&access, &record_loss::cuts(client, BTreeMap::new(), (source, &changes))?)
+    };
+    match count(client) {
         Ok(losses) => record_loss::check_accepted(client, &losses, is_accepted),
         Err(_) if is_accepted => Ok(()),
         Err(why) => Err(refusal(

@@ -8,7 +8,7 @@ use coreline_client::topic_changes::Mode;
 use coreline_client::users::random_salt;
 use coreline_client::{call_coreline, record_json};
 use coreline_config::Source;
-use coreline_config::retention::{Changes, Cut};
+use coreline_config::retention::{Changes, Cut, decides};
 use coreline_connection::{Client, ConnectOptions};
 use coreline_desired_state::access::{Rights, User, dormant_denial};
 use coreline_desired_state::plan::{Edits, Plan};
@@ -89,7 +89,11 @@ fn losses(cluster: &mut Cluster, plan: &Plan) -> Result<Losses, String> {
     let mut cuts =
         record_loss::cuts(&mut cluster.client, of_topics, (Source::DynamicDefaultBroker, &values(&plan.settings)))?;
     cuts.extend(plan.deleted_topics.iter().map(|name| (name.clone(), Cut::ALL)));
-    record_loss::count(&cluster.access, &cuts)
+    let mut losses = record_loss::count(&cluster.access, &cuts)?;
+    if plan.settings.keys().any(|key| decides(key)) && !record_loss::sees_all_topics(&mut cluster.client)? {
+        losses.insert(record_loss::HIDDEN.to_owned(), None);
+    }
+    Ok(losses)
 }
 
 /// Says why the user may not change the rights as planned. The APIs for ACLs cannot validate a request.

@@ -66,3 +66,16 @@ def test_an_acl_that_would_not_do_what_it_says_is_refused(node, home):
     with pytest.raises(Failure, match="the prefix pii-"):
         admin(f"apply {home / 'acls.yaml'}")
     assert admin("acl list --json").strip() == "[]"
+
+
+def test_a_default_is_not_lowered_over_topics_that_the_user_cannot_see(node, home):
+    admin, alice = user(node, "admin"), user(node, "alice")
+    admin("produce salaries", input="1\n")
+    admin("acl add --allow-principal User:alice --operation All --topic * --cluster")
+    alice("setting set log.retention.ms=6d")
+    admin("acl add --deny-principal User:alice --operation All --topic sal --resource-pattern-type prefixed")
+    (home / "settings.yaml").write_text("settings: {log.retention.ms: 30}")
+    for command in "setting set log.retention.ms=30", f"apply {home / 'settings.yaml'}":
+        with pytest.raises(Failure, match="topics that you may not describe"):
+            alice(command)
+    alice("setting set log.retention.ms=5d --accept-loss")

@@ -13,9 +13,11 @@ DENIAL = ("acl", "add", "--deny-principal", "User:bob", "--operation", "Read", "
 @pytest.mark.rotating
 def test_the_first_acl_is_refused_or_stops_a_broker_without_an_authorizer(home, binary):
     with Cluster(home, *SETTINGS, *ACLS, controllers=(1,), brokers=(1, 2)) as cluster:
-        cluster[2].configure({KEY: None})
         cluster.format(1, 2)
         cluster.start(1, 2)
+        cluster.stop(2)
+        cluster[2].configure({KEY: None})
+        cluster.start(2)
         with pytest.raises(Failure, match="Broker 2 has no authorizer"):
             cluster[1].run(*DENIAL)
         cluster.check_running()
