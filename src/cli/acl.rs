@@ -9,7 +9,7 @@ use crate::dry_run::DryRun;
 use crate::refusal::refusal;
 use coreline_client::acls::{Bindings, Entry, Resource, create, delete, describe};
 use coreline_client::in_words::{not_found, printable};
-use coreline_client::{call_coreline, error_reason};
+use coreline_client::{call_coreline, error_reason, is_coreline};
 use coreline_connection::Client;
 use coreline_desired_state::access::dormant_denial;
 use coreline_formats::protocol::roles::DescribeRolesRequest;
@@ -164,15 +164,24 @@ fn check_meaning(added: &Bindings, flags: &EntryFlags) -> Result<(), String> {
 }
 
 /// Refuses a denial for a group while groups are off.
-fn check_denials(connect: impl FnOnce() -> Result<Client, String>, added: &Bindings) -> Result<(), String> {
+fn check_denials(connect: impl Fn() -> Result<Client, String>, added: &Bindings) -> Result<(), String> {
     let Some((why, role)) = acls_of(added).find_map(|acl| Some((dormant_denial(&acl)?, acl.principal.name))) else {
         return Ok(());
     };
-    // Kafka closes the connection instead of answering. Its authorizer may be one that knows groups.
-    match call_coreline(&mut connect()?, &DescribeRolesRequest { role, user: String::new() }) {
-        Ok(roles) if roles.error_code == 0 && !roles.is_enabled => Err(refusal(&why, &["--accept-exposure"])),
-        _ => Ok(()),
+    // Kafka's authorizer may be one that knows groups.
+    if !is_coreline(connect()?)? {
+        return Ok(());
     }
+    let roles = call_coreline(&mut connect()?, &DescribeRolesRequest { role, user: String::new() })?;
+    let why = match roles.error_code {
+        0 if roles.is_enabled => return Ok(()),
+        0 => why,
+        code => format!(
+            "a denial for a group has no effect while groups are off, and that cannot be checked: {}",
+            error_reason(code, roles.error_message.as_deref())
+        ),
+    };
+    Err(refusal(&why, &["--accept-exposure"]))
 }
 
 fn wanted(resources: &ResourceFlags, entries: &EntryFlags, is_added: bool) -> Result<Bindings, String> {

@@ -100,6 +100,7 @@ pub use coreline_connection::topic_name;
 
 use coreline_connection::{Client, ClientError, ConnectOptions};
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::protocol::describe_node::DescribeNodeRequest;
 use kafka_protocol::protocol::{Request, StrBytes};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -252,6 +253,14 @@ pub fn call_coreline<Q: Request>(client: &mut Client, request: &Q) -> Result<Q::
             "{e} (either the broker has failed, and may have carried out a part of the request, or it is not Coreline)"
         )
     })
+}
+
+/// Returns false for Kafka, which closes the connection at an unknown API.
+pub fn is_coreline(mut client: Client) -> Result<bool, String> {
+    match client.call_version(&DescribeNodeRequest, 0) {
+        Err(error) if !error.is_disconnect() => Err(error.into()),
+        response => Ok(response.is_ok()),
+    }
 }
 
 /// Groups values by their keys, such as partitions by their topics. The values of a key keep their order.

@@ -2,12 +2,16 @@
 
 use super::each_node::{brokers, on_each};
 use super::in_words::{counted, printable};
-use super::{ClusterAccess, call_coreline, error_reason};
+use super::settings::TOPIC;
+use super::{ClusterAccess, call_coreline, error_reason, str_bytes};
+use coreline_config::deletion::TRASH_MS;
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
 use coreline_formats::protocol::manage_trash::{CHECK_ROOM, LIST, ManageTrashRequest, TrashedTopic};
+use kafka_protocol::messages::DescribeConfigsRequest;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 
 pub fn send(client: &mut Client, request: &ManageTrashRequest) -> Result<Vec<TrashedTopic>, String> {
     let response = call_coreline(client, request)?;
@@ -21,14 +25,37 @@ pub fn contents(client: &mut Client) -> Result<Vec<TrashedTopic>, String> {
     send(client, &ManageTrashRequest { action: LIST, ..ManageTrashRequest::default() })
 }
 
-/// Says why one of these topics would not stay in the trash if it were deleted now. A broker that does not respond purges nothing.
+/// Says why one of these topics might not stay in the trash if it were deleted now. A fenced broker purges nothing.
 pub fn lack_of_room(access: &ClusterAccess, names: &[String]) -> Result<Option<String>, String> {
     let request = ManageTrashRequest { action: CHECK_ROOM, names: names.to_vec(), ..ManageTrashRequest::default() };
     let mut nodes = brokers(access, &[])?;
     nodes.retain(|node| !node.is_fenced);
-    let mut responses = on_each(&mut nodes, |node| node.call(&request)).into_iter().flatten();
-    let refused = responses.find(|response| response.error_code == ErrorCode::PolicyViolation.code());
-    Ok(refused.and_then(|response| response.error_message))
+    let responses = on_each(&mut nodes, |node| node.call(&request));
+    let (is_coreline, mut doubt) = (responses.iter().any(Result::is_ok), None);
+    for (node, response) in nodes.iter().zip(responses) {
+        let why = match response {
+            Ok(room) if room.error_code == 0 => continue,
+            Ok(room) if room.error_code == ErrorCode::PolicyViolation.code() => return Ok(room.error_message),
+            Ok(room) => error_reason(room.error_code, room.error_message.as_deref()),
+            Err(why) => why,
+        };
+        doubt = Some(format!("broker {} has not told whether its disks have room for the trash: {why}", node.id));
+    }
+    Ok(if doubt.is_some() && may_go_to_trash(access, names, is_coreline)? { doubt } else { None })
+}
+
+/// Returns true if one of these topics has a trash time. `if_hidden` counts for one whose settings the user may not describe.
+fn may_go_to_trash(access: &ClusterAccess, names: &[String], if_hidden: bool) -> Result<bool, String> {
+    let resource = DescribeConfigsResource::default().with_resource_type(TOPIC);
+    let resource = resource.with_configuration_keys(Some(vec![str_bytes(TRASH_MS)]));
+    let resources = names.iter().map(|name| resource.clone().with_resource_name(str_bytes(name))).collect();
+    let request = DescribeConfigsRequest::default().with_resources(resources);
+    let topics = Client::connect(&access.servers, &access.options)?.call(&request)?.results;
+    Ok(topics.iter().any(|topic| {
+        let is_hidden = topic.error_code == ErrorCode::TopicAuthorizationFailed.code();
+        let mut values = topic.configs.iter().filter(|one| one.name.as_str() == TRASH_MS);
+        (is_hidden && if_hidden) || values.any(|one| one.value.as_deref() != Some("0"))
+    }))
 }
 
 pub fn id_of(topic: &TrashedTopic) -> String {

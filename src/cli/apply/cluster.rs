@@ -10,7 +10,6 @@ use coreline_client::{ClusterAccess, Trouble, acls, call_coreline, check_code, e
 use coreline_connection::Client;
 use coreline_desired_state::state::{File, Members, Quotas, Settings, State, Topic, is_internal, is_secret};
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::protocol::describe_node::DescribeNodeRequest;
 use coreline_formats::protocol::roles::DescribeRolesRequest;
 use coreline_security::Acl;
 use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
@@ -101,16 +100,13 @@ impl Cluster {
         }
     }
 
-    /// Returns false for Kafka. The settings of any topic tell that; otherwise Kafka closes the connection at an unknown API.
+    /// Returns false for Kafka. The settings of any topic tell that without a further connection.
     pub(super) fn is_coreline(&mut self) -> Result<bool, String> {
         if let Some(known) = self.is_coreline {
             return Ok(known);
         }
-        let mut client = Client::connect(&self.access.servers, &self.access.options)?;
-        match client.call_version(&DescribeNodeRequest, 0) {
-            Err(error) if !error.is_disconnect() => Err(error.into()),
-            response => Ok(*self.is_coreline.insert(response.is_ok())),
-        }
+        let client = Client::connect(&self.access.servers, &self.access.options)?;
+        Ok(*self.is_coreline.insert(coreline_client::is_coreline(client)?))
     }
 
     pub(super) fn mirrored_topics(&mut self) -> Result<BTreeSet<String>, String> {

@@ -2,6 +2,7 @@
 
 use super::cluster::Cluster;
 use crate::mirror::is_read_only;
+use coreline_client::topic_changes::{Mode, add_partitions};
 use coreline_client::{Trouble, mirrors};
 use coreline_desired_state::plan::Plan;
 use coreline_desired_state::state::{File, Item, Problem};
@@ -20,7 +21,9 @@ pub(super) fn refusals(cluster: &mut Cluster, file: &File, plan: &Plan) -> Resul
     }
     let all = match mirrors::describe(&mut cluster.client, "") {
         // A team needs no permission on the cluster to manage its topics.
-        Err(Trouble::Refused(code, _)) if code == ErrorCode::ClusterAuthorizationFailed.code() => Vec::new(),
+        Err(Trouble::Refused(code, _)) if code == ErrorCode::ClusterAuthorizationFailed.code() => {
+            return refusals_by_topic(cluster, file, &changed);
+        }
         all => all?,
     };
     let copies = all.iter().flat_map(|mirror| mirror.topics.iter().map(move |topic| (&mirror.name, topic)));
@@ -33,4 +36,30 @@ pub(super) fn refusals(cluster: &mut Cluster, file: &File, plan: &Plan) -> Resul
         Some(file.problem(&Item::Topic(name.clone()), why))
     });
     Ok(refusals.collect())
+}
+
+/// Asks for no partitions, as a dry run. The controller refuses that for a copy before it looks at the number.
+fn refusals_by_topic(
+    cluster: &mut Cluster,
+    file: &File,
+    changed: &BTreeMap<&str, &str>,
+) -> Result<Vec<Problem>, String> {
+    let mut problems = Vec::new();
+    for (name, what) in changed {
+        let why = match add_partitions(&mut cluster.client, name, 0, Mode::ValidateOnly) {
+            Err(Trouble::Refused(code, why)) if code == ErrorCode::PolicyViolation.code() => {
+                format!("its mirror copies {what}: {why}")
+            }
+            Err(Trouble::Refused(code, _)) if code == ErrorCode::TopicAuthorizationFailed.code() => {
+                format!(
+                    "to check that no mirror copies {what}, you need Alter on the topic, or Describe on the cluster"
+                )
+            }
+            Ok(()) => continue,
+            Err(Trouble::Refused(code, _)) if code == ErrorCode::InvalidPartitions.code() => continue,
+            Err(trouble) => return Err(trouble.into()),
+        };
+        problems.push(file.problem(&Item::Topic((*name).to_owned()), why));
+    }
+    Ok(problems)
 }

@@ -72,8 +72,9 @@ fn a_topic_with_other_partitions_is_replaced_only_by_force() {
 
 #[test]
 fn expiry_and_a_nearly_full_disk_empty_the_trash_and_say_so() {
-    let expired = ["coreline.topic.trash.ms=1", NEVER_FULL, metrics::ANY_PORT];
-    let full = [A_DAY, "coreline.topic.trash.min.free.percent=100", metrics::ANY_PORT];
+    let (console, actions) = (http::ANY_PORT, "coreline.http.console.actions=on");
+    let expired = ["coreline.topic.trash.ms=1", NEVER_FULL, metrics::ANY_PORT, console, actions];
+    let full = [A_DAY, "coreline.topic.trash.min.free.percent=100", metrics::ANY_PORT, console, actions];
     for (settings, reason, counts) in
         [(expired, "because it has expired", [0, 1, 0]), (full, "is nearly full", [0, 0, 1])]
     {
@@ -83,6 +84,8 @@ fn expiry_and_a_nearly_full_disk_empty_the_trash_and_say_so() {
         node.ok(&["produce", "t"], &format!("{}\n", "x".repeat(200_000)));
         if settings == full {
             assert!(node.fails(&["topic", "delete", "t"], "").contains("add --accept-loss"));
+            let (status, page) = post(&node, "/console/actions/delete-topic", "", "topic=t&confirm=t&step=apply");
+            assert!(status == 409 && page.contains("would be purged from the trash"), "{page}");
         }
         node.ok(&["topic", "delete", "t", "--accept-loss"], "");
         eventually("the topic stays", || node.log().contains(reason).then_some(()));

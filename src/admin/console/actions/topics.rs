@@ -15,6 +15,7 @@ use coreline_client::leaders::Leaders;
 use coreline_client::settings::{TOPIC, change_settings};
 use coreline_client::topic_changes::{END, Mode, add_partitions, check, create_topics, delete_records, delete_topics};
 use coreline_client::topic_volumes::{Volume, measure};
+use coreline_client::trash::lack_of_room;
 use coreline_cluster::controller::TopicImage;
 use coreline_cluster::controller::commands::stored_trash_ms;
 use coreline_cluster::settings::dynamic_values;
@@ -302,7 +303,12 @@ async fn delete(input: Input) -> Result<Plan, Refusal> {
     let config = &input.app.config;
     let default_ms = config.trash_ms(dynamic_values(&input.image, BrokerId(config.node_id)));
     let loss = if trash_ms(&topic.configs).unwrap_or(default_ms.max(stored_trash_ms(&input.image))) > 0 {
-        "The topic can be recovered from the trash, here or with coreline topic undelete, but only until it is purged. On a disk that is nearly full, that happens at once."
+        let names = [name.clone()];
+        if let Some(why) = input.work(move |work| Ok(lack_of_room(&work.access, &names)?)).await? {
+            let command = Command::new("coreline topic delete").argument(&name).switch("accept-loss");
+            return Err(conflict(format!("{why}. If that is intended, run: {command}")));
+        }
+        "The topic can be recovered from the trash, here or with coreline topic undelete, but only until it is purged."
     } else {
         "A deleted topic cannot be recovered."
     };

@@ -2,7 +2,7 @@
 
 import pytest
 
-from harness.nodes import Failure
+from harness.nodes import SMALL_MEMORY, Failure, Node, until
 
 MODULE = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 
@@ -79,3 +79,25 @@ def test_a_default_is_not_lowered_over_topics_that_the_user_cannot_see(node, hom
         with pytest.raises(Failure, match="topics that you may not describe"):
             alice(command)
     alice("setting set log.retention.ms=5d --accept-loss")
+
+
+@pytest.mark.rotating
+def test_checks_that_a_user_may_not_make_do_not_pass(node, home, request):
+    admin, alice = user(node, "admin"), user(node, "alice")
+    admin("acl add --allow-principal User:alice --operation All --topic * --cluster")
+    admin("acl add --deny-principal User:alice --operation Describe --cluster")
+    with pytest.raises(Failure, match="cannot be checked"):
+        alice("acl add --deny-principal Group:interns --operation Read --topic orders")
+
+    source = Node(home, "source", SMALL_MEMORY)
+    request.addfinalizer(source.end)
+    source.start().run("topic", "create", "copied")
+    admin(f"mirror create old --from {source.address}")
+    until("the topic is mirrored", lambda: "copied" in admin("topic list"))
+    admin("topic create own")
+    file = home / "topics.yaml"
+    file.write_text("topics: {own: {config: {segment.ms: 1d}}}")
+    alice(f"apply {file}")
+    file.write_text("topics: {copied: {config: {segment.ms: 1d}}}")
+    with pytest.raises(Failure, match="its mirror copies"):
+        alice(f"apply {file}")
