@@ -51,6 +51,14 @@ pub fn expiries(settings: &TlsSettings, files: &StoreFiles) -> Result<Vec<Expiry
     Ok(found)
 }
 
+/// Returns the expiry of a client's certificate in DER if it is near: within `notice` seconds, and within the last 10 % of its
+/// lifetime. Automation renews a short-lived certificate before that. `now` is in seconds since 1970.
+pub fn near_expiry(der: &[u8], now: i64, notice: i64) -> Option<Expiry> {
+    let certificate = parse(der)?;
+    let (begin, end) = (certificate.validity().not_before.timestamp(), certificate.validity().not_after.timestamp());
+    (end - now < notice.min((end - begin) / 10)).then(|| Expiry::of(&certificate, false))
+}
+
 pub(crate) fn parse(der: &[u8]) -> Option<X509Certificate<'_>> {
     parse_x509_certificate(der).ok().map(|(_, certificate)| certificate)
 }

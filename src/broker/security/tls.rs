@@ -88,6 +88,7 @@ pub(crate) struct TlsServer {
     files: CertificateFiles<ServerConfig>,
     mapping: PrincipalMapping,
     failures: LimitedLog,
+    expiring: LimitedLog,
     /// Limits how many clients are in the middle of a handshake. Those of one listener cannot keep other brokers out, who
     /// come to another one.
     places: HandshakePlaces,
@@ -106,6 +107,7 @@ impl TlsServer {
             files,
             mapping,
             failures: LimitedLog::of("TLS handshake failed"),
+            expiring: LimitedLog::of("renew the certificate of a client"),
             places: HandshakePlaces::default(),
         })
     }
@@ -144,6 +146,10 @@ impl TlsServer {
         let session = TlsSession::server(config).map_err(|error| refused(&error.to_string()))?;
         let stream = handshake::complete(runtime, helpers, stream, session).await.map_err(failed)?;
         let principal = self.principal(&stream, now).map_err(log_and_refuse)?;
+        let warning = stream.peer_certificate(|der| expiry_watch::client_warning(der, now.cast_signed()));
+        if let Some(warning) = warning.flatten() {
+            self.expiring.log(runtime, peer, &warning);
+        }
         Ok((stream, principal))
     }
 

@@ -5,7 +5,7 @@
 
 use super::certificate_files::{Versions, read_quietly, versions};
 use coreline_config::BrokerConfig;
-use coreline_security::certificate_expiry::{Expiry, expiries};
+use coreline_security::certificate_expiry::{Expiry, expiries, near_expiry};
 use coreline_security::settings::TlsSettings;
 use coreline_security::tls_config::{client_config, server_config};
 use coreline_shards::Blocking;
@@ -135,6 +135,12 @@ pub(crate) fn expiry_warnings(expiries: &Expiries, now: i64) -> Vec<String> {
         format!("the {kind} {} (listener {}) {when}; {next_step}", expiry.subject, listeners.join(", "))
     };
     listeners.into_iter().map(message).collect()
+}
+
+/// Returns the name and the time left of a client's certificate in DER, if it expires soon. `now` is in seconds since 1970.
+pub(super) fn client_warning(certificate: &[u8], now: i64) -> Option<String> {
+    let Expiry { subject, not_after, .. } = near_expiry(certificate, now, NOTICE_SECONDS)?;
+    Some(format!("{subject:?} {}", describe_time_left(not_after - now)))
 }
 
 /// Rounds up to whole days.

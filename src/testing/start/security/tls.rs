@@ -10,6 +10,7 @@ use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
 use std::cell::RefCell;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
+use std::time::{Duration, SystemTime};
 
 /// The first byte of a record of TLS that belongs to a handshake.
 const HANDSHAKE: u8 = 22;
@@ -48,6 +49,12 @@ fn a_certificate_must_be_there_valid_and_trusted() {
     let refused = ErrorCode::TopicAuthorizationFailed.code();
     assert_eq!((create(Some(&issue(&own, "alice", valid()))), topics()), (Some(refused), 0));
     assert_eq!((create(Some(&admin)), topics()), (Some(0), 1));
+    let nearly_over = SystemTime::now() - Duration::from_secs(100 * 86_400)..valid().end;
+    assert_eq!(create(Some(&issue(&own, "bob", nearly_over))), Some(refused));
+    let is_named =
+        |name: &str| node.log().contains(&format!("renew the certificate of a client: \"CN={name}\" expires"));
+    eventually("the expiry is not logged", || is_named("bob").then_some(()));
+    assert!(!is_named("alice"), "a short-lived certificate has half of its time left");
     node.stop();
 }
 
