@@ -270,6 +270,14 @@ mod tests {
     }
 
     #[test]
+    fn a_stored_topic_may_have_the_retired_key() {
+        let (broker, none) = (BrokerConfig::default(), DynamicValues::default());
+        let stored = map(&[("coreline.validate.compressed", "false")]);
+        assert!(validate_topic(&stored).is_ok() && validate_effective(&broker, none, &stored).is_ok());
+        assert_eq!(resolve_topic(&broker, none, &stored).0, LogConfig::default());
+    }
+
+    #[test]
     fn schemas_are_checked_where_the_topic_or_its_broker_says_so() {
         let checks = |broker: &[(&str, &str)], own: &[(&str, &str)]| {
             let broker = BrokerConfig::from_settings(map(broker)).expect("valid");

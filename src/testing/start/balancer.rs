@@ -1,8 +1,9 @@
 //! The commands of the balancer, on three real nodes. `scripts/test --long test_balance` runs them under load.
 
+use super::console_groups::post;
 use super::features::tool;
 use super::harness::{Cluster, NODES, eventually};
-use super::{Node, directory, expected, lines};
+use super::{Node, directory, expected, http, lines};
 use serde_json::{Value, json};
 
 /// Returns one field of each broker.
@@ -13,6 +14,7 @@ fn column(state: &Value, field: &str) -> Value {
 #[test]
 fn brokers_are_balanced_rebooted_and_decommissioned() {
     let cluster = Cluster::configure();
+    cluster.edit(1, |settings| format!("{settings}{}\ncoreline.http.console.actions=on\n", http::ANY_PORT));
     cluster.format_new(&NODES);
     let [first, second, third] = cluster.start_all();
     let run = |name: &str, arguments: &[&str]| {
@@ -61,6 +63,8 @@ fn brokers_are_balanced_rebooted_and_decommissioned() {
         let refused = first.fails(&["broker", "decommission", "3", more], "");
         assert!(refused.contains(more) && refused.contains("add --allow-two-voters"), "{refused}");
     }
+    let (status, page) = post(&first, "/console/actions/decommission", "", "broker=3&step=preview");
+    assert!(status == 409 && page.contains("would have 2 voters"), "{page}");
     let left = first.json(&["broker", "decommission", "3", "--allow-two-voters", "--json"]);
     assert_eq!((column(&left, "id"), column(&left, "replicas")), (json!([1, 2]), json!([6, 6])));
     assert_eq!(first.json(&["quorum", "describe", "--json"])["voters"].as_array().map(Vec::len), Some(2));

@@ -142,6 +142,18 @@ fn each_command_does_what_its_action_does() {
     }
     let (status, page) = act(&nodes[0], &login("admin"), "delete-topic", "topic=_schemas&step=apply&confirm=_schemas");
     assert!(status == 409 && page.contains("holds the schemas of the registry"), "{page}");
+    let refused = admin.fails(&nodes[0], &["topic", "delete", "_schemas"]);
+    assert!(refused.contains("deletes all schemas") && refused.contains("add --force"), "{refused}");
+    for (mistake, expected, advice) in [
+        ("principal=User:bob&name=pii-*", 400, "the prefix pii-"),
+        ("principal=user:bob&name=t", 400, "write User:bob"),
+        ("principal=Group:interns&name=t", 409, "would deny nothing"),
+    ] {
+        let form =
+            format!("{mistake}&permission=DENY&operation=READ&resource=TOPIC&pattern=LITERAL&confirm=deny&step=apply");
+        let (status, page) = act(&nodes[0], &login("admin"), "add-acl", &form);
+        assert!(status == expected && page.contains(advice), "{mistake}: {page}");
+    }
     assert!(!nodes[0].log().contains("%s"), "the log has no record");
     nodes.into_iter().for_each(Node::stop);
 }

@@ -19,7 +19,7 @@ node = http = v3 = None
 
 def setUpModule():
     global node, http, v3
-    node = Node({"coreline.cores": "2", "auto.create.topics.enable": "false"})
+    node = Node({"coreline.cores": "2", "auto.create.topics.enable": "false", "coreline.http.console.actions": "on"})
     http = node.start().http
     v3 = http.v3()
 
@@ -236,6 +236,8 @@ class Consume(unittest.TestCase):
         pages = [http.send("GET", f"/console/topics/transactions/records{path}").text for path in ("", "?transactions=all", "/0/0")]
         self.assertEqual([("/records/0/0" in page, ">aborted<" in page) for page in pages[:2]], [(False, False), (True, True)])
         self.assertIn("is aborted", pages[2])
+        export = http.send("POST", "/console/actions/export", "topic=transactions&step=apply", "application/x-www-form-urlencoded")
+        self.assertEqual([json.loads(line)["offset"] for line in export.text.splitlines()], [2])
 
     def test_too_few_bytes_are_returned_after_the_timeout(self):
         http.create_topic("few")

@@ -1,12 +1,15 @@
 """`coreline user disconnect` at the listeners that are not those of Kafka's clients."""
 
+import base64
+import hashlib
+import hmac
 import socket
 import struct
 
 import pytest
 import requests
 
-from harness.nodes import SMALL_MEMORY, Cluster
+from harness.nodes import SMALL_MEMORY, Cluster, until
 
 SMALL = (SMALL_MEMORY, "coreline.cores=1", "coreline.journal.preallocate=off")
 
@@ -65,3 +68,42 @@ def test_sessions_and_streams_end(node):
         assert "has disconnected the user" in stream.text
     with log_in("ada") as again:
         assert status(again) == 200
+
+
+def log_in_by_scram(connection, name, password):
+    """Sends SaslHandshake 0, after which the messages of SASL have no header."""
+
+    def ask(request):
+        connection.sendall(len(request).to_bytes(4) + request)
+        with connection.makefile("rb") as reader:
+            return reader.read(int.from_bytes(reader.read(4)))
+
+    ask(struct.pack(">hhihh", 17, 0, 1, -1, 13) + b"SCRAM-SHA-256")
+    first = f"n={name},r=nonce"
+    challenge = ask(f"n,,{first}".encode()).decode()
+    fields = dict(field.split("=", 1) for field in challenge.split(","))
+    key = hmac.digest(hashlib.pbkdf2_hmac("sha256", password.encode(), base64.b64decode(fields["s"]), int(fields["i"])), b"Client Key", "sha256")
+    final = f"c=biws,r={fields['r']}"
+    signature = hmac.digest(hashlib.sha256(key).digest(), f"{first},{challenge},{final}".encode(), "sha256")
+    proof = base64.b64encode(bytes(a ^ b for a, b in zip(key, signature, strict=True))).decode()
+    assert ask(f"{final},p={proof}".encode()).startswith(b"v=")
+
+
+@pytest.mark.rotating
+def test_a_controller_listener_closes_the_connections_of_a_deleted_user(home, binary):
+    module = "org.apache.kafka.common.security.plain.PlainLoginModule required"
+    secured = {
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256",
+        "sasl.mechanism.controller.protocol": "PLAIN",
+        "listener.name.controller.plain.sasl.jaas.config": f'{module} username="node" password="example" user_node="example";',
+    }
+    with Cluster(home, *SMALL, secured, brokers=[1], controllers=[1]) as cluster:
+        cluster.format(1)
+        cluster.start(1)
+        cluster.run("user", "create", "ada", input="secret\n")
+        with socket.create_connection(("127.0.0.1", cluster.port(1) + 1), 60) as connection:
+            log_in_by_scram(connection, "ada", "secret")
+            assert is_served(connection)
+            cluster.run("user", "delete", "ada")
+            until("the connection is closed", lambda: not is_served(connection))

@@ -1,6 +1,6 @@
 """Planned changes of leaders in a healthy cluster lose no record that was acknowledged with acks=1.
 
-Leadership moves by preferred elections, reassignments, maintenance mode and controlled shutdowns, while a producer writes.
+Leadership moves by preferred elections, reassignments, maintenance mode, balancing and controlled shutdowns, while a producer writes.
 With --control, the producer has acks=all.
 """
 
@@ -61,6 +61,9 @@ with Cluster("coreline.cores=1", "coreline.journal.preallocate=off", "coreline.s
         lead(node)
         cluster.command(1, "broker", "maintenance", node, "on")
         cluster.command(1, "broker", "maintenance", node, "off")
+        lead(node)
+        cluster.command(1, "cluster", "balance", timeout=180)
+        until("the balancer has spread the leaders", lambda: len({leader for leader, _ in cluster.partitions("orders", 1)}) == 3)
         lead(node)
         cluster.stop(node)
         cluster.start(node)
