@@ -50,6 +50,9 @@ fn brokers_are_balanced_rebooted_and_decommissioned() {
     let with_trash = ["topic", "alter", "t", "--config", "coreline.topic.trash.ms=86400000"];
     eventually("the cluster cannot have a trash", || first.run(&with_trash, "").status.success().then_some(()));
 
+    let (status, page) = post(&first, "/console/actions/decommission", "", "broker=3&step=preview");
+    assert!(status == 409 && page.contains("would have 2 voters"), "{page}");
+
     // As an operator does who does not know of decommissioning.
     third.stop();
     let said = eventually("the broker is not unregistered", || {
@@ -63,8 +66,6 @@ fn brokers_are_balanced_rebooted_and_decommissioned() {
         let refused = first.fails(&["broker", "decommission", "3", more], "");
         assert!(refused.contains(more) && refused.contains("add --allow-two-voters"), "{refused}");
     }
-    let (status, page) = post(&first, "/console/actions/decommission", "", "broker=3&step=preview");
-    assert!(status == 409 && page.contains("would have 2 voters"), "{page}");
     let left = first.json(&["broker", "decommission", "3", "--allow-two-voters", "--json"]);
     assert_eq!((column(&left, "id"), column(&left, "replicas")), (json!([1, 2]), json!([6, 6])));
     assert_eq!(first.json(&["quorum", "describe", "--json"])["voters"].as_array().map(Vec::len), Some(2));

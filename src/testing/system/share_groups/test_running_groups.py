@@ -27,7 +27,9 @@ def join(node):
         return int.from_bytes(stream.read(int.from_bytes(stream.read(4)))[9:11])
 
 
-@pytest.mark.settings("coreline.topic.trash.ms=600000", "offsets.topic.num.partitions=1", "coreline.http.listener=127.0.0.1:0", "coreline.http.console.actions=on")
+@pytest.mark.settings(
+    "coreline.topic.trash.ms=600000", "offsets.topic.num.partitions=1", "coreline.http.listener=127.0.0.1:0", "coreline.http.console.actions=on"
+)
 def test_a_topic_does_not_return_under_a_streams_group_that_waits_for_it(node):
     node.run("topic", "create", "old")
     node.run("group", "reset", "other", "--topic", "old", "--to-earliest", "--execute")
