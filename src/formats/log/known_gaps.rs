@@ -7,7 +7,8 @@
 //! 100 180 240          those that a compaction was about to join, if any
 //! crc32c=…
 //! ```
-//! Here a hole may lie between 100 and 180, and between 100 and 300. One between 0 and 180 means that segment 100 is lost.
+//! Here a hole may lie between 100 and 180, and between 100 and 300. One between 0 and 180 means that segment 100 is lost. A log gets
+//! the file when it seals its first segment, at the latest.
 //!
 //! An empty file accepts whatever holes the next load finds. Releases before 0.6.0 ignore the file, but change the rewrite number
 //! when they compact the log.

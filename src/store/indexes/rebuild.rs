@@ -5,7 +5,7 @@
 //! Retention and compaction are postponed.
 
 use crate::indexes::Indexes;
-use crate::indexes::short_segments::lost_offsets;
+use crate::indexes::short_segments::index_proves_loss;
 use crate::indexes::transactions::is_abort;
 use crate::partition::index_builder::IndexBuilder;
 use crate::partition::{Log, Partition, Segment, TxnFile};
@@ -141,7 +141,7 @@ impl<R: Runtime> Indexes<R> {
         for (kind, bytes) in
             [(FileKind::TimeIndex, &index.times.pending), (FileKind::OffsetIndex, &index.offsets.pending)]
         {
-            if kind == FileKind::OffsetIndex && lost_offsets(&self.files, partition, base).await.is_some() {
+            if kind == FileKind::OffsetIndex && index_proves_loss(&self.files, partition, base).await {
                 self.damage.read_has_failed(partition, base, false);
                 continue;
             }

@@ -22,6 +22,7 @@ use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::batch;
 use coreline_formats::log::batch::{BatchError, RecordBatchHeader};
 use coreline_formats::log::index::OffsetEntry;
+use coreline_formats::log::known_gaps::GAPS_FILE;
 use coreline_formats::log::segment::FileKind;
 use coreline_formats::log::txn_index::AbortedTxn;
 use coreline_io::Runtime;
@@ -365,8 +366,8 @@ impl<R: Runtime> Reader<R> {
                 return Ok(None);
             };
             let what = format!(
-                "it ends there, but its index shows that it continued: offsets {} to {} are missing. Restore the segment from \
-                 a backup, or delete its .index file to continue without these records",
+                "it ends there, before the next segment: offsets {} to {} are missing. Restore the segment from a backup; or, \
+                 to continue without these records, delete its .index file and make {GAPS_FILE} beside it an empty file",
                 lost.start,
                 lost.end - 1
             );

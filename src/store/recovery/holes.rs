@@ -1,7 +1,8 @@
 //! Finds segments that were lost before any [list](crate::checkpoints::segment_lists) had them.
 //!
 //! A segment ends where the next one begins. Only compaction leaves a hole between two, and an import or a restore. They record
-//! it as [`KnownGaps`]. Every other deliberate gap is filled with empty batches.
+//! it as [`KnownGaps`]. Every other deliberate gap is filled with empty batches. A log gets that file with its first sealed segment, so
+//! one that has neither the file nor a list is from an import or a restore of an earlier release.
 //!
 //! ```text
 //! listed  0 100        found  0 100 300    the batches of segment 100 end at offset 200: segment 200 is lost
@@ -40,7 +41,8 @@ impl<R: Runtime> Loader<R> {
         let is_recorded = known.as_ref().is_some_and(|known| known.rewrite == rewrite)
             || listed.rewrite == rewrite && !listed.bases.is_empty();
         let is_compacted = partition.spec.borrow().config.compacted || contents.has(CHECKPOINT_FILE);
-        if is_accepted || is_compacted && !is_recorded && log.segments.len() > 1 {
+        let is_foreign = !contents.has(GAPS_FILE) && listed.bases.is_empty();
+        if is_accepted || (is_foreign || is_compacted && !is_recorded) && log.segments.len() > 1 {
             let bases = log.segments.iter().map(|segment| segment.base).collect();
             // On a full disk, the next load records them.
             drop(self.files.side_files(partition).record_gaps(bases, Vec::new()).await);

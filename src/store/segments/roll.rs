@@ -5,6 +5,7 @@ use crate::frame_reader::write_again;
 use crate::partition::Partition;
 use crate::segments::SegmentWriter;
 use bytes::Bytes;
+use coreline_formats::log::known_gaps::GAPS_FILE;
 use coreline_formats::log::segment::FileKind;
 use coreline_io::{File, IoErrorKind, IoResult, Runtime, TaskGroup};
 use std::rc::Rc;
@@ -80,6 +81,7 @@ impl<R: Runtime> SegmentWriter<R> {
         self.segments_synced(partition, end.unwrap_or(0));
         // Retention may delete a sealed segment, so a snapshot must hold the producer state of its batches.
         self.write_snapshots(partition).await?;
+        self.forbid_gaps(partition, base).await?;
         partition.with(|log| {
             log.assert_segments_locked();
             log.assert_synced(base);
@@ -90,6 +92,25 @@ impl<R: Runtime> SegmentWriter<R> {
             self.cleaner_queue.mark(partition.id);
         }
         Ok(())
+    }
+
+    /// Records that no hole follows the segment at `base` or a later one, unless the log has a record of its holes. Without one, a
+    /// hole could be one that an earlier release has left.
+    async fn forbid_gaps(&self, partition: &Partition, base: i64) -> IoResult<()> {
+        let bases = partition.with(|log| {
+            let has_file = log.segments.at(base).is_some_and(|segment| segment.is_on_disk());
+            has_file.then(|| Vec::from_iter(log.segments.iter().map(|segment| segment.base).filter(|at| *at <= base)))
+        });
+        let Some(bases) = bases.flatten().filter(|_| !partition.is_kept_aside()) else { return Ok(()) };
+        let found = self.files.modified_ms(&self.files.dir(partition).join(GAPS_FILE)).await;
+        if !found.is_err_and(|error| error.kind == IoErrorKind::NotFound) {
+            return Ok(());
+        }
+        match self.files.side_files(partition).record_gaps(bases, Vec::new()).await {
+            // The next roll tries again.
+            Err(error) if error.kind == IoErrorKind::StorageFull => Ok(()),
+            recorded => recorded.map_err(|error| self.lifecycle.directory_failed(error)),
+        }
     }
 
     /// Syncs the segment at `base`, truncates its padding, and completes its indexes. Invalidates the state checkpoint first.

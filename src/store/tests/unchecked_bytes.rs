@@ -10,7 +10,8 @@ use coreline_formats::log::known_gaps::GAPS_FILE;
 use coreline_formats::log::{log_start, rewrite_number};
 use coreline_io::sim::{DiskOp, SimNode, SimWorld};
 use coreline_io::{BLOCK, Clock, Disk, File, OpenOptions};
-use std::path::PathBuf;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const RECORDS: u64 = 60;
@@ -138,6 +139,58 @@ fn a_lost_segment_that_no_list_has_is_no_gap_until_it_is_accepted() {
         let records = decode(&store.log(id(0)).read_local(request(first, 1)).await.expect("readable"));
         assert!(records[0].0 > first && records[0].1 == records[0].0 as u64, "{records:?}");
     });
+}
+
+/// Reads at an offset in a hole, in two processes, and expects the record after the hole.
+fn assert_hole_is_skipped(world: &SimWorld, node: &SimNode, hole: Range<i64>) {
+    for _ in 0..2 {
+        remove_states(node);
+        world.block_on(async {
+            let store = open(node, &Fatals::default(), 1, 0).await;
+            let read = store.log(id(0)).read_local(request(hole.start, 1)).await.expect("readable");
+            assert_eq!(decode(&read)[0], (hole.end, hole.end as u64));
+            store.shutdown().await.expect("closes");
+        });
+        restart(node);
+    }
+}
+
+fn base_of(segment: &Path) -> i64 {
+    segment.file_stem().and_then(|name| name.to_str()?.parse().ok()).expect("a base offset")
+}
+
+/// An import or a restore leaves an empty file beside its holes. Those of earlier releases leave none.
+#[test]
+fn the_holes_of_an_import_or_a_restore_stay_readable() {
+    for is_of_earlier_release in [false, true] {
+        let (world, node) = filled(0);
+        let all = segments(&node);
+        for (file, _) in node.files() {
+            if file.with_extension("log") == all[1] || file.to_string_lossy().contains("segment-lists/") {
+                node.remove_path(&file);
+            }
+        }
+        node.put_file(path(GAPS_FILE), b"");
+        if is_of_earlier_release {
+            assert!(node.remove_path(path(GAPS_FILE)));
+        }
+        assert_hole_is_skipped(&world, &node, base_of(&all[1])..base_of(&all[2]));
+    }
+}
+
+#[test]
+fn a_segment_that_is_cut_after_its_last_index_entry_is_no_gap_unless_an_earlier_release_has_sealed_it() {
+    let (world, node) = filled(0);
+    let all = segments(&node);
+    let bytes = node.file_contents(&all[0]).expect("a segment");
+    let (header, range) = batch::batches(&bytes).map_while(Result::ok).last().expect("a batch");
+    node.put_file(&all[0], &bytes[..range.start]);
+    let index = node.file_contents(all[0].with_extension("index")).expect("an index");
+    node.put_file(all[0].with_extension("index"), &index[..index.len() - 8]);
+    let (count, error) = consume(&world, &node, 0, 30_000);
+    assert_eq!((count as i64, error.map(|it| it.code)), (header.base_offset.0, Some(ErrorCode::KafkaStorageError)));
+    assert!(node.remove_path(path(GAPS_FILE)));
+    assert_hole_is_skipped(&world, &node, header.base_offset.0..base_of(&all[1]));
 }
 
 #[test]

@@ -443,6 +443,8 @@ fn a_sealed_segment_without_its_last_batches_is_not_served_as_a_gap() {
             assert!(error.message.contains(&format!("offsets {batches_left} to 4 are missing")), "{}", error.message);
             assert_eq!(node.file_contents(&index_path), index, "the proof is kept");
             assert!(node.remove_path(&index_path));
+            assert!(!can_read(&store, 4).await, "the index is not the only proof");
+            node.put_file(Path::new(&index_path).with_file_name("gaps-accepted"), b"");
             assert!(can_read(&store, 4).await, "the advice of the message works");
         });
     }
