@@ -12,10 +12,14 @@ use crate::commit::fair_share::{AtDevice, Share};
 use crate::flush_queue::queue::Limit;
 use crate::lifecycle::DISK_FULL_CODE;
 use crate::partition::{Lane, Log, Partition};
-use crate::types::CommitTimes;
+use crate::types::{CommitTimes, Role};
 use coreline_formats::log::log_config::Durability;
 use coreline_io::{IoErrorKind, Runtime, TaskGroup};
 use std::rc::Rc;
+use std::time::Duration;
+
+/// The journal records the end of a sole replica's direct write after this time at the latest.
+const NOTED_AFTER: Duration = Duration::from_secs(1);
 
 impl<R: Runtime> Committer<R> {
     /// Returns true if the `waiting` bytes of a partition should be written directly. Half of the usual amount is enough
@@ -57,6 +61,24 @@ impl<R: Runtime> Committer<R> {
         }));
     }
 
+    /// Has the journal record the ends of direct writes, even if no group commit follows. Until then, a load after a crash would
+    /// take corruption in them for a torn write, and cut off acknowledged records.
+    fn note_end_soon(self: &Rc<Self>) {
+        if self.queue.notes_are_timed.replace(true) {
+            return;
+        }
+        let this = Rc::clone(self);
+        drop(self.rt.spawn(TaskGroup::Flush, "record direct writes", async move {
+            this.rt.sleep(NOTED_AFTER).await;
+            this.queue.notes_are_timed.set(false);
+            // On a full disk, the journal needs its space for entries that free some.
+            if this.lifecycle.is_open() && !this.lifecycle.disk_is_full() && this.journal.has_flushed() {
+                this.queue.notes_are_due.set(true);
+                this.queue.wake.notify_all();
+            }
+        }));
+    }
+
     /// Writes a partition's batches below `end` directly to its segment, then answers the appends.
     async fn direct(self: &Rc<Self>, partition: &Rc<Partition>, end: i64, bytes: usize, at_device: Option<AtDevice>) {
         let (sync, committed) = {
@@ -78,6 +100,8 @@ impl<R: Runtime> Committer<R> {
                 self.budget.committed(began, done);
                 if !sync {
                     self.note_direct_unsynced(partition, end, bytes);
+                } else if partition.spec.borrow().role == Role::Alone {
+                    self.note_end_soon();
                 }
                 partition.with(|log| log.direct_done(end, bytes, times))
             }

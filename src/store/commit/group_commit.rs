@@ -199,6 +199,7 @@ impl<R: Runtime> Committer<R> {
             || !writer.control.borrow().is_empty()
             || !writer.joined.is_empty()
             || writer.wants_new_lap.get()
+            || writer.notes_are_due.get()
             || !writer.heavy.borrow().is_empty() && !self.holds_back_heavy()
     }
 
@@ -262,9 +263,15 @@ impl<R: Runtime> Committer<R> {
             self.queue.pace.borrow_mut().all_taken();
         }
         let mut control = self.queue.control.borrow_mut();
-        if !group.frame.is_empty() || !control.is_empty() {
+        let notes_are_due = self.queue.notes_are_due.take();
+        if !group.frame.is_empty() || !control.is_empty() || notes_are_due {
             let now = |id| self.partitions.get(id)?.with(|log| (log.synced_end(), log.mark()));
             self.journal.encode_flushed(&mut group.frame, self.options.group_bytes_max / FLUSHED_PART, now);
+        }
+        if notes_are_due && !group.frame.is_empty() {
+            // No append waits for a sync that it does not need.
+            group.sync |= group.members.is_empty();
+            self.queue.notes_are_due.set(self.journal.has_flushed());
         }
         for control in control.drain(..) {
             if let Entry::Truncate { partition, .. } | Entry::Deleted { partition } = &control.entry {

@@ -48,6 +48,10 @@ pub(super) struct CommitQueue {
     pub(super) unsynced: RefCell<IdMap<Rc<Partition>>>,
     /// An erasure waits for the next lap. The next group begins it, also without any entry.
     pub(super) wants_new_lap: Cell<bool>,
+    /// A timer runs, after which the journal records the ends of direct writes.
+    pub(super) notes_are_timed: Cell<bool>,
+    /// That timer has expired. The next group is written, also without batches.
+    pub(super) notes_are_due: Cell<bool>,
     /// A group commit is in progress.
     pub(super) busy: Cell<bool>,
     /// Memory of the last frame, for the next one.

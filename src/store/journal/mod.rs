@@ -104,6 +104,11 @@ impl<R: Runtime> Journal<R> {
         self.flushed.borrow_mut().insert(id, end);
     }
 
+    /// Returns true if a flush is not recorded yet.
+    pub(crate) fn has_flushed(&self) -> bool {
+        !self.flushed.borrow().is_empty()
+    }
+
     /// Adds entries about flushes to a frame, at most `bytes_max` bytes. For a loaded partition, `now` returns the
     /// current end of its synced records and the mark of its active segment.
     pub(crate) fn encode_flushed(

@@ -176,6 +176,10 @@ impl Expected {
             .until("change a setting", async || racks::set(world, Some(TOPIC), "max.message.bytes", "99999").await)
             .await;
         hosts.until("write a record", async || writer.send(UNCHECKED, Some(b"last")).await).await;
+        if !world.is_cluster() && world.scenario.direct_bytes_min == 1 {
+            // That was a direct write, too. The journal records their ends within a second.
+            hosts.pass(ms(2_000)).await;
+        }
         expected
     }
 

@@ -159,8 +159,7 @@ impl Finale {
                 scenario.replication().is_some_and(is_kept)
             }
             Self::DamagedFile => match &scenario.cluster {
-                // Until the next checkpoint, only a later write to the journal proves that a direct write was whole.
-                None => scenario.direct_bytes_min > 1,
+                None => true,
                 // The others must be able to elect a leader and to move the high watermark by themselves.
                 Some(plan) => {
                     let has_three = plan.voters().count() >= 3 && plan.replication.is_some_and(|it| it.factor == 3);

@@ -6,11 +6,12 @@ use crate::*;
 use bytes::BytesMut;
 use coreline_formats::ids::Offset;
 use coreline_formats::log::log_config::LogConfig;
-use coreline_io::BLOCK;
 use coreline_io::sim::SimNode;
+use coreline_io::{BLOCK, Clock};
 use futures_util::future::join_all;
 use std::ops::Range;
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// Returns a batch of an idempotent producer: a load reads the whole segment for those, without a mark.
 fn batch(number: u64, size: usize) -> BytesMut {
@@ -124,4 +125,24 @@ fn what_the_index_names_is_missed() {
             assert_eq!(found.len() as u64, if accepts_loss { 100 } else { batches }, "{at_once} at once");
         });
     }
+}
+
+#[test]
+fn corruption_of_direct_writes_is_noticed_although_no_group_commit_has_followed() {
+    const SIZE: usize = 25_000;
+    let (world, node) = world(14);
+    with_store(&world, &node, async |store| {
+        for number in 0..3 {
+            store.append(id(0), batch(number, SIZE), LOCAL).await.expect("acked");
+        }
+        assert_eq!(store.stats().direct_writes, 3);
+        node.runtime().sleep(Duration::from_secs(2)).await;
+    });
+    node.crash();
+    node.restart();
+    damage(&node, 1, SIZE);
+    with_store(&world, &node, async |store| {
+        let error = store.log(id(0)).load_local_offsets().await.expect_err("records are missing");
+        assert!(error.message.contains("flushed up to offset 3"), "{error}");
+    });
 }
