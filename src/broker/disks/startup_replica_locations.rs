@@ -253,7 +253,7 @@ impl<R: Runtime> Locator<'_, R> {
         let dir = self.disks.dir(disk).path.join(self.image.partition_name(id));
         let path = dir.join("partition.metadata");
         let Some(file) = unless_missing(self.rt.read_file(&path).await)? else { return Ok(false) };
-        let topic = partition_metadata::decode(&String::from_utf8_lossy(&file));
+        let topic = partition_metadata::decode_expecting(&String::from_utf8_lossy(&file), id.topic);
         // A crash can leave the file empty, but only before the first segment.
         let is_segment = |entry: &DirEntry| matches!(parse_file_name(&entry.name), Some((_, FileKind::Log)));
         if topic.is_none() && self.rt.list_dir(&dir).await?.iter().any(is_segment) {

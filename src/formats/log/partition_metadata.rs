@@ -50,6 +50,17 @@ pub fn decode(text: &str) -> Option<TopicId> {
     decode_id(lines.next()?.strip_prefix("topic_id:")?.trim())
 }
 
+/// As [`decode`], for a directory that has the name of the topic `expected`. The file has no checksum. But ids are random, so one
+/// that differs in a single digit is corrupt, and not that of another topic.
+pub fn decode_expecting(text: &str, expected: TopicId) -> Option<TopicId> {
+    // Reserved ids are small numbers.
+    let is_random = expected.0.as_u128() >> 64 != 0;
+    let differences = |found: TopicId| {
+        encode_id(found).bytes().zip(encode_id(expected).bytes()).filter(|(one, other)| one != other).count()
+    };
+    decode(text).filter(|found| *found == expected || !is_random || differences(*found) > 1)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -59,6 +70,16 @@ mod tests {
     fn known_ids() {
         assert_eq!(encode_id(TopicId(Uuid::from_u128(1))), "AAAAAAAAAAAAAAAAAAAAAQ"[..21].to_owned() + "Q");
         assert_eq!(encode_id(TopicId(Uuid::from_u128(0))), "AAAAAAAAAAAAAAAAAAAAAA");
+    }
+
+    #[test]
+    fn a_flipped_bit_names_no_other_topic() {
+        let id = TopicId(Uuid::from_u128(0x5d1c_7a0e_9b3f_4468_a1b2_c3d4_e5f6_0718));
+        for text in crate::log::checked_lines::corruptions(&encode(id)) {
+            assert!(decode_expecting(&text, id).is_none_or(|found| found == id), "{text:?}");
+        }
+        let other = TopicId(Uuid::from_u128(!id.0.as_u128()));
+        assert_eq!(decode_expecting(&encode(other), id), Some(other));
     }
 
     proptest! {

@@ -64,7 +64,7 @@ impl<R: Runtime> Loader<R> {
         }
         let text = self.files.small_file(&self.files.dir(partition), METADATA_FILE, contents).await;
         let text = text.map_err(StoreError::io("read the topic's id"))?;
-        Ok(std::str::from_utf8(&text).ok().and_then(partition_metadata::decode))
+        Ok(partition_metadata::decode_expecting(&String::from_utf8_lossy(&text), partition.id.topic))
     }
 
     /// Writes the topic's id into a directory that has segments but no valid id. Returns false if that fails.
