@@ -308,10 +308,11 @@ impl<R: Runtime> Compactor<R> {
         }
     }
 
-    /// Durably records that tombstones or markers before `end` are about to be removed. The caller holds the segments lock.
+    /// Durably records that tombstones or markers before `end` are about to be removed. Writes the file also if it has nothing
+    /// to say yet, so that a load can tell that it is lost. The caller holds the segments lock.
     async fn note_removed(&self, partition: &Partition, end: i64) -> Result<(), CleanError> {
         let known = self.checkpoint(partition).await?;
-        if end <= known.removed_end {
+        if end <= known.removed_end && known != CleanerCheckpoint::default() {
             return Ok(());
         }
         self.write_checkpoint(partition, CleanerCheckpoint { removed_end: end, ..known }).await

@@ -57,12 +57,13 @@ impl<R: Runtime> Compactor<R> {
     async fn swap_held(self: &Rc<Self>, job: &Job, built: &Built) -> Result<(), CleanError> {
         self.check_still_valid(job)?;
         let partition = &job.partition;
-        if let Some(end) = built.removed_end {
-            assert!(job.all_in_sync, "tombstones and markers expire only while all replicas are in sync");
-            // First: a follower that reads the new segment, also after a crash, must be told what it lacks.
-            self.note_removed(partition, end).await?;
-            self.check_still_valid(job)?;
-        }
+        assert!(
+            built.removed_end.is_none() || job.all_in_sync,
+            "tombstones and markers expire only while all replicas are in sync"
+        );
+        // First: a follower that reads the new segment, also after a crash, must be told what it lacks.
+        self.note_removed(partition, built.removed_end.unwrap_or(0)).await?;
+        self.check_still_valid(job)?;
         let dir = self.files.dir(partition);
         let list = dir.join(Swap::FILE);
         // From here on no segment may be removed, because the list names them. There must be no `await` between

@@ -2,9 +2,10 @@
 
 use crate::file_names::CHECKPOINT_FILE;
 use crate::files::PartitionFiles;
-use crate::partition::Partition;
+use crate::partition::{Log, Partition};
+use coreline_formats::log::checked_lines::has_checksum;
 use coreline_formats::log::compaction::CleanerCheckpoint;
-use coreline_io::{IoError, IoErrorKind, IoResult, Runtime};
+use coreline_io::{DirContents, IoError, IoErrorKind, IoResult, Runtime};
 
 impl<R: Runtime> PartitionFiles<R> {
     /// Returns the checkpoint, which has zeros if the log has never been compacted.
@@ -27,6 +28,30 @@ impl<R: Runtime> PartitionFiles<R> {
             log.cleaner_checkpoint.as_deref().copied()
         });
         Ok(newer.flatten().unwrap_or(found))
+    }
+
+    /// Adds the checksum to the file of an earlier release, and replaces a lost file. `log` is being loaded from `contents`.
+    pub(crate) async fn repair_cleaner_checkpoint(&self, partition: &Partition, log: &mut Log, contents: &DirContents) {
+        let dir = self.dir(partition);
+        let repaired = if contents.has(CHECKPOINT_FILE) {
+            let file = self.small_file(&dir, CHECKPOINT_FILE, contents).await.unwrap_or_default();
+            CleanerCheckpoint::decode(&file).filter(|_| !has_checksum(&String::from_utf8_lossy(&file)))
+        } else {
+            // The file is written before a swap is recorded. A truncation may remove it, but changes the rewrite number.
+            let known = self.known_gaps(&dir, contents).await.ok().flatten();
+            let rewrite = self.lists.rewrite_of(partition.id);
+            known.filter(|known| !known.joined.is_empty() && known.rewrite == rewrite).map(|_| {
+                tracing::warn!(partition = %partition.dir_name(), "{CHECKPOINT_FILE} is missing; the whole log counts as dirty");
+                CleanerCheckpoint { compacted_end: 0, removed_end: log.segments.active().base }
+            })
+        };
+        if let Some(repaired) = repaired {
+            log.cleaner_checkpoint = Some(Box::new(repaired));
+            if let Err(error) = self.write_cleaner_checkpoint(partition, repaired).await {
+                // On a full disk, the next load writes it.
+                self.lifecycle.check_device(&error);
+            }
+        }
     }
 
     /// Replaces the checkpoint durably. The caller holds the segments lock, and the partition has a directory.

@@ -1,6 +1,8 @@
 //! Reads what a load needs from a partition's directory besides the batches: the list of files and the small files.
 
-use crate::file_names::{EPOCHS_FILE, LOG_START_FILE, METADATA_FILE, REWRITTEN_FILE, TXN_INDEXES_FILE};
+use crate::file_names::{
+    CHECKPOINT_FILE, EPOCHS_FILE, LOG_START_FILE, METADATA_FILE, REWRITTEN_FILE, TXN_INDEXES_FILE,
+};
 use crate::files::PartitionPath;
 use crate::files::scan::SCAN_BYTES;
 use crate::partition::index_builder::IndexBuilder;
@@ -168,7 +170,8 @@ pub(super) fn small_files(entries: &[DirEntry]) -> Vec<usize> {
         });
         of_kind.max().map(|(_, at)| at)
     };
-    let named = [METADATA_FILE, EPOCHS_FILE, LOG_START_FILE, TXN_INDEXES_FILE, REWRITTEN_FILE, GAPS_FILE];
+    let named =
+        [METADATA_FILE, EPOCHS_FILE, LOG_START_FILE, TXN_INDEXES_FILE, REWRITTEN_FILE, GAPS_FILE, CHECKPOINT_FILE];
     let named = entries.iter().enumerate().filter(|(_, e)| named.contains(&e.name.as_str())).map(|(at, _)| at);
     let files = FileKind::ALL.into_iter().filter_map(newest).chain(named);
     files.filter(|at| entries[*at].len <= SMALL_FILE_BYTES).collect()

@@ -481,6 +481,7 @@ impl<R: Runtime> Loader<R> {
         let loaded = self.load_end(partition, &mut listing, &contents, start.max(journaled_start)).await?;
         let (mut log, synced, producers_to) = loaded;
         self.check_end(partition, log.end(), expected_end)?;
+        self.files.repair_cleaner_checkpoint(partition, &mut log, &contents).await;
         self.check_holes(partition, &log, &contents, start.max(journaled_start)).await?;
         self.protect_rewrite_number(partition, &contents).await;
         log.files.found(listing.directory(true));

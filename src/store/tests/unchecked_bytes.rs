@@ -1,11 +1,13 @@
 //! Tests that wrong bytes from a disk or a client are not served, acknowledged or used to delete.
 
+use super::compaction::{of_one_key, ten_batches_a_segment};
 use super::harness::*;
 use crate::*;
 use bytes::BytesMut;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::batch::{self, BatchBuilder, Compression};
+use coreline_formats::log::compaction::CleanerCheckpoint;
 use coreline_formats::log::known_gaps::GAPS_FILE;
 use coreline_formats::log::{log_start, rewrite_number};
 use coreline_io::sim::{DiskOp, SimNode, SimWorld};
@@ -359,6 +361,40 @@ fn a_rewrite_number_of_an_earlier_release_gets_a_checksum_that_reveals_a_flipped
     assert!(message.contains("segments-rewritten is corrupt"), "{message}");
     assert!(node.remove_path(&file));
     assert_eq!(consume(&world, &node, 0, 30_000).0, RECORDS);
+}
+
+#[test]
+fn a_cleaner_checkpoint_that_is_corrupt_lost_or_old_hides_no_removed_tombstones() {
+    let (world, node) = world(65);
+    let open = async || open_cleaning(&node, &Fatals::default(), [spec(0, 0, ten_batches_a_segment())]).await;
+    world.block_on(async {
+        let store = open().await;
+        for later in 0..25 {
+            store.append(id(0), of_one_key(later), LOCAL).await.expect("acked");
+        }
+        until(&node, || store.stats().compactions > 0).await;
+        store.shutdown().await.expect("closes");
+    });
+    let file = path("cleaner-offset-checkpoint");
+    let removed_end = |contents: Option<&str>| {
+        restart(&node);
+        match contents {
+            Some(text) => node.put_file(&file, text.as_bytes()),
+            None => assert!(node.remove_path(&file)),
+        }
+        world.block_on(async {
+            let store = open().await;
+            store.pause_compaction(Some(id(0)));
+            store.log(id(0)).load_local_offsets().await.expect("loads");
+            store.log(id(0)).removed_end().await.expect("it is known")
+        })
+    };
+    let active = Offset(base_of(segments(&node).last().expect("a segment")));
+    assert_eq!(removed_end(None), active);
+    assert_eq!(removed_end(Some("0\n1\ntopic0 0 10\nremoved 0\ncrc32c=00000000\n")), active);
+    assert_eq!(removed_end(Some("0\n1\ntopic0 0 10\n")), Offset(10));
+    let checked = CleanerCheckpoint { compacted_end: 10, removed_end: 10 }.encode("topic0", 0);
+    assert_eq!(node.file_contents(&file), Some(checked.into_bytes()));
 }
 
 fn compressed(codec: Compression, records: usize) -> Vec<u8> {
