@@ -189,6 +189,11 @@ impl<R: Runtime> Damage<R> {
         self.replaced.borrow_mut().insert(id);
     }
 
+    /// Lets the next failed read of a partition count, although its files were set aside before.
+    pub(crate) fn allow_another_replacement(&self, id: PartitionId) {
+        self.replaced.borrow_mut().remove(&id);
+    }
+
     pub(crate) fn has_failed_reads(&self) -> bool {
         !self.failed_reads.borrow().is_empty()
     }

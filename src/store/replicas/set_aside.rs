@@ -79,8 +79,12 @@ impl<R: Runtime> Replicas<R> {
                 Err(error) if matches!(error.code, ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage) => {
                     // A corrupt follower would never get in sync. Its repair keeps all files.
                     let is_follower = partition.spec.borrow().role == Role::Follower;
-                    if is_follower && self.find_damage_in_use(|failed, _| failed == id).await.is_some() {
-                        self.damage.found_damage(id);
+                    if is_follower {
+                        // Each further copy takes another unclean election, so a failing disk is not filled with them.
+                        self.damage.allow_another_replacement(id);
+                        if self.find_damage_in_use(|failed, _| failed == id).await.is_some() {
+                            self.damage.found_damage(id);
+                        }
                     }
                     let message = format!(
                         "the records from offset {offset} on cannot be read, and so cannot be set aside: {error}"
