@@ -97,8 +97,10 @@ pub(crate) async fn run(world: &Rc<World>, hosts: &mut Hosts) {
         hosts.all[at].forget_states();
     }
     world.fault(&format!("servers {down:?} are killed. On {}, {what}; states lost: {forgets}", server_name(at)));
-    // A log that was loaded from its state finds out when it writes.
-    hosts.all[at].may_exit_with = vec![ExitReason::SegmentFailed];
+    // A load from a state notices a missing or short segment. It finds other harm only when it writes.
+    let is_gone = [".log: Removed", ".log: Shortened"].iter().any(|harm| what.ends_with(harm))
+        || target == Target::Directory && what.ends_with("Removed");
+    hosts.all[at].may_exit_with = if is_gone { Vec::new() } else { vec![ExitReason::SegmentFailed] };
     if matches!(target, Target::JournalFile | Target::MetadataFile)
         && refuses_to_start(hosts, at, vec![ExitReason::Damaged, ExitReason::DataDirectory]).await
     {
