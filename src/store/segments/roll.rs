@@ -109,7 +109,7 @@ impl<R: Runtime> SegmentWriter<R> {
         match self.files.side_files(partition).record_gaps(bases, Vec::new()).await {
             // The next roll tries again.
             Err(error) if error.kind == IoErrorKind::StorageFull => Ok(()),
-            recorded => recorded.map_err(|error| self.lifecycle.directory_failed(error)),
+            recorded => recorded,
         }
     }
 
