@@ -298,6 +298,22 @@ fn offsets_aside(node: &SimNode) -> BTreeSet<i64> {
 }
 
 #[test]
+fn a_follower_that_cannot_set_its_records_aside_is_replaced_a_second_time() {
+    let (world, node) = world(6);
+    world.block_on(async {
+        let store = cold(&node, &Fatals::default(), Role::Leader, None).await;
+        store.damage.was_replaced(id(0));
+        let second = batch_of(&[0], 4_000).len() as u64;
+        damage(&node, second + MAGIC.start..second + MAGIC.end);
+        for _ in 0..3 {
+            assert!(!set_aside(&store).await);
+            node.runtime().sleep(Duration::from_secs(60)).await;
+        }
+        assert_eq!(store.damaged(), [id(0)]);
+    });
+}
+
+#[test]
 fn records_that_cannot_be_set_aside_are_not_truncated() {
     for is_corrupt in [false, true] {
         let (world, node) = world(6);
