@@ -2,10 +2,9 @@
 //! they are, because containers and backup agents depend on them.
 
 use crate::log::data_dir::properties;
-use crate::log::salvage::SET_ASIDE;
 use coreline_config::tiering::URL;
 use coreline_config::{BrokerConfig, shared_defaults};
-use coreline_formats::protocol::topic_name::{BROKER_ENTRIES, parse_directory};
+use coreline_formats::protocol::topic_name::{BROKER_ENTRIES, SET_ASIDE, parse_directory};
 use rustix::fs::Mode;
 use rustix::process::umask;
 use std::fs::{self, Permissions};

@@ -16,4 +16,4 @@ pub(crate) const TXN_INDEXES_FILE: &str = "transaction-index-checkpoint";
 /// A number that changes before the partition's segments are compacted or truncated.
 pub(crate) const REWRITTEN_FILE: &str = "segments-rewritten";
 /// The suffix that Kafka adds to the name of a file that is to be deleted.
-pub(crate) const DELETED_FILE_SUFFIX: &str = ".deleted";
+pub const DELETED_FILE_SUFFIX: &str = ".deleted";

@@ -132,6 +132,7 @@ pub use api::metrics::{LogFacts, LogsById, Survey};
 pub use api::outlook::Outlook;
 pub use api::relocation::{FlushedSegment, FlushedSegments};
 use coreline_io::Runtime;
+pub use file_names::DELETED_FILE_SUFFIX;
 pub use hand_over::{Departed, Withdrawn};
 pub use partition::carried_state::Handed;
 pub use partition::tail::OWNED_BYTES_MIN;

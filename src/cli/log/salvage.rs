@@ -31,6 +31,7 @@ use coreline_formats::log::journal::salvage::{LEFT_FILE, LapPart, LogEnd, LogEnd
 use coreline_formats::log::journal::{FrameHeader, Lap, decode_frame};
 use coreline_formats::log::log_start;
 use coreline_formats::log::segment::{FileKind, file_name};
+use coreline_formats::protocol::topic_name::SET_ASIDE;
 use serde_json::json;
 use std::collections::hash_map::RandomState;
 use std::collections::{BTreeMap, HashMap};
@@ -38,9 +39,6 @@ use std::fs::{self, File};
 use std::hash::BuildHasher;
 use std::io::{self, BufReader, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
-
-/// The directory for old files, in the data directory.
-pub(crate) const SET_ASIDE: &str = "set-aside";
 
 /// Drop the corrupt parts of a journal or of the metadata log.
 #[derive(Debug, clap::Args)]

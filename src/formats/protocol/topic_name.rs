@@ -17,6 +17,9 @@ pub const TOPIC_NAME_LEN_MAX: usize = 249;
 /// Largest length of a file name on common file systems.
 pub const DIRECTORY_NAME_LEN_MAX: usize = 255;
 
+/// The directory in a data directory for the files that a repair has replaced, each repair's below a number.
+pub const SET_ASIDE: &str = "set-aside";
+
 /// The broker's own files and directories in the data directory. [`is_reserved`] refuses topics whose partitions would use
 /// one of these names. Add new entries here: a test compares this list with the directory of a started broker.
 pub const BROKER_ENTRIES: &[&str] = &[
