@@ -5,22 +5,25 @@ use crate::cores::messages::{PartitionReply, PartitionRequest};
 use crate::cores::partition_requests::{refused, scatter, scatter_resolved, stopping};
 use crate::cores::resolve::{enter_named, replica_of};
 use crate::net::RequestContext;
+use coreline_backup::Archive;
 use coreline_cluster::controller::TopicImage;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::log::partition_metadata::encode_id;
 use coreline_formats::protocol::compact_topic::{
-    COPY_IN_BACKUPS, CompactTopicRequest, CompactTopicResponse, CompactedPartition, JournalErasure,
+    COPY_IN_BACKUPS, COPY_IN_DISABLED_BACKUPS, CompactTopicRequest, CompactTopicResponse, CompactedPartition,
+    JournalErasure,
 };
 use coreline_formats::protocol::topic_name::{
-    DAMAGED_SUFFIX, OUTDATED_SUFFIX, STRAY_SUFFIX, TRUNCATED_SUFFIX, parse_directory, parse_directory_aside,
+    DAMAGED_SUFFIX, DELETED_SUFFIX, OUTDATED_SUFFIX, SET_ASIDE, STRAY_SUFFIX, TRUNCATED_SUFFIX, parse_directory,
+    parse_directory_aside,
 };
 use coreline_io::{Runtime, within};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;
-use coreline_store::{CompactionState, ReadError};
+use coreline_store::{CompactionState, DELETED_FILE_SUFFIX, ReadError};
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const LISTED_WITHIN: Duration = Duration::from_secs(10);
@@ -95,11 +98,18 @@ pub(super) async fn handle<R: Runtime>(
         }
         partition
     };
-    let partitions = indexes.iter().zip(answers).map(partition).collect();
+    let partitions: Vec<CompactedPartition> = indexes.iter().zip(answers).map(partition).collect();
     drop(permit);
     let journals = erase_journals(shard, request.begin && !is_refused).await;
-    let copies =
+    let mut copies =
         if request.begin { other_copies(shard, topic, &indexes.into_iter().collect()).await } else { Vec::new() };
+    // Retention may delete a segment until the compaction has reached it.
+    let ended: BTreeSet<i32> =
+        partitions.iter().filter(|it| it.error_code == 0 && !it.pending).map(|it| it.index).collect();
+    if !ended.is_empty() && has_deleted_segments(shard, topic, &ended).await {
+        let me = shard.node_id();
+        copies.push(format!("deleted segments on broker {me}: repeat this after file.delete.delay.ms"));
+    }
     CompactTopicResponse {
         error_code: 0,
         error_message: (!copies.is_empty()).then(|| copies.join("\n")),
@@ -119,16 +129,50 @@ async fn erase_journals<R: Runtime>(shard: &Shard<R>, begin: bool) -> JournalEra
     states.await.into_iter().max().unwrap_or(JournalErasure::Failing)
 }
 
+/// Returns the names in a directory. Most disks lack those that are asked for.
+async fn names_in<R: Runtime>(shard: &Shard<R>, directory: &Path) -> Vec<String> {
+    let entries = within(&shard.runtime, LISTED_WITHIN, shard.runtime.list_dir(directory)).await;
+    entries.and_then(Result::ok).unwrap_or_default().into_iter().map(|entry| entry.name).collect()
+}
+
+async fn has_deleted_segments<R: Runtime>(shard: &Shard<R>, topic: &TopicImage, indexes: &BTreeSet<i32>) -> bool {
+    for directory in shard.config.log_dirs() {
+        for index in indexes {
+            let names = names_in(shard, &directory.join(format!("{}-{index}", topic.directory))).await;
+            if names.iter().any(|name| name.ends_with(DELETED_FILE_SUFFIX)) {
+                return true;
+            }
+        }
+    }
+    false
+}
+
+/// Names the backups, unless there are none. Disabling them deletes none.
+async fn copy_in_backups<R: Runtime>(shard: &Shard<R>) -> Option<String> {
+    if shard.config.effective_backup_interval(coreline_cluster::settings::cluster_values(&shard.image())).is_some() {
+        return Some(format!("{COPY_IN_BACKUPS}: see \"Erase records from kept backups\" in restore.md"));
+    }
+    let archive = Archive::new(shard.store.tiers().filter(|tiers| !tiers.is_rehearsal())?.store());
+    let head = within(&shard.runtime, LISTED_WITHIN, archive.head()).await;
+    let why = match head {
+        Some(Ok(None)) => return None,
+        Some(Ok(Some(_))) => "set coreline.backup.interval.ms and repeat this",
+        _ => "repeat this once the object store can be read",
+    };
+    Some(format!("{COPY_IN_DISABLED_BACKUPS}: {why}, or add --except-backups"))
+}
+
 /// Names the copies of these partitions that no compaction reaches.
 async fn other_copies<R: Runtime>(shard: &Shard<R>, topic: &TopicImage, indexes: &BTreeSet<i32>) -> Vec<String> {
     let me = shard.node_id();
+    let is_named = |(of, index): (&str, i32)| *topic.directory == *of && indexes.contains(&index);
     let is_copy = |name: &str| {
         let has_left = |(_, index): &(&str, i32)| topic.partition(*index).is_none_or(|partition| !partition.is_on(me));
-        let aside = [DAMAGED_SUFFIX, OUTDATED_SUFFIX, TRUNCATED_SUFFIX, STRAY_SUFFIX]
+        let aside = [DAMAGED_SUFFIX, DELETED_SUFFIX, OUTDATED_SUFFIX, TRUNCATED_SUFFIX, STRAY_SUFFIX]
             .into_iter()
             .find_map(|suffix| parse_directory_aside(name, suffix));
         let found = aside.or_else(|| parse_directory(name).filter(has_left));
-        found.is_some_and(|(of, index)| *topic.directory == *of && indexes.contains(&index))
+        found.is_some_and(is_named)
     };
     // The journal's records of a replica that could not be loaded: `<topic id>-<partition>`, perhaps with an ending.
     let prefix = format!("{}-", encode_id(topic.id));
@@ -147,22 +191,21 @@ async fn other_copies<R: Runtime>(shard: &Shard<R>, topic: &TopicImage, indexes:
             copies.extend(is_copy(&entry.name).then(|| name(directory.join(&entry.name))));
             shard.runtime.yield_if_due().await;
         }
-        // Most disks have no such directory.
         let refused = directory.join("journal").join("refused");
-        let files = within(&shard.runtime, LISTED_WITHIN, shard.runtime.list_dir(&refused)).await;
-        let files = files.and_then(Result::ok).unwrap_or_default();
-        copies
-            .extend(files.iter().filter(|file| is_refused_part(&file.name)).map(|file| name(refused.join(&file.name))));
+        let files = names_in(shard, &refused).await;
+        copies.extend(files.iter().filter(|file| is_refused_part(file)).map(|file| name(refused.join(file))));
+        for number in names_in(shard, &directory.join(SET_ASIDE)).await {
+            let salvaged = directory.join(SET_ASIDE).join(number);
+            for old in names_in(shard, &salvaged).await {
+                let has_records = old == "journal" || parse_directory(&old).is_some_and(is_named);
+                copies.extend(has_records.then(|| name(salvaged.join(&old))));
+            }
+        }
     }
     if let Some(more @ 1..) = copies.len().checked_sub(NAMED_MAX) {
         copies.truncate(NAMED_MAX);
         copies.push(format!("{more} more copies on broker {me}"));
     }
-    copies.extend(
-        shard
-            .config
-            .effective_backup_interval(coreline_cluster::settings::cluster_values(&shard.image()))
-            .map(|_| format!("{COPY_IN_BACKUPS}: see \"Erase records from kept backups\" in restore.md")),
-    );
+    copies.extend(copy_in_backups(shard).await);
     copies
 }

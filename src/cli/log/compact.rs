@@ -11,7 +11,7 @@ use coreline_client::leaders::Leaders;
 use coreline_client::{error_name, error_reason};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
-use coreline_formats::protocol::compact_topic::{COPY_IN_BACKUPS, CompactedPartition};
+use coreline_formats::protocol::compact_topic::{COPY_IN_BACKUPS, COPY_IN_DISABLED_BACKUPS, CompactedPartition};
 use replicas::{Compaction, Replica};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -49,6 +49,7 @@ pub(super) fn run(args: &CompactArgs) -> Result<bool, String> {
         true => format!("{}\n", Value::from_iter(partitions.clone().map(|replicas| to_json(replicas)))),
         false => partitions.clone().map(|replicas| to_text(args, replicas)).collect(),
     })?;
+    compaction.copies.retain(|copy| !(args.except_backups && copy.starts_with(COPY_IN_DISABLED_BACKUPS)));
     let (backups, files): (Vec<_>, Vec<_>) =
         compaction.copies.iter().partition(|copy| copy.starts_with(COPY_IN_BACKUPS));
     files.iter().for_each(|copy| terminal::note(format_args!("Older values may remain in {copy}.")));

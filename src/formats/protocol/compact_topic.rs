@@ -11,6 +11,8 @@ use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
 
 /// How the line about backups begins, among the copies that a compaction does not reach.
 pub const COPY_IN_BACKUPS: &str = "the backups";
+/// The same for backups that the cluster no longer takes, and therefore cannot renew.
+pub const COPY_IN_DISABLED_BACKUPS: &str = "disabled backups";
 
 /// Starts a compaction, or asks for its progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,7 +30,7 @@ pub struct CompactTopicRequest {
 pub struct CompactTopicResponse {
     /// Kafka's error code for the whole request.
     pub error_code: i16,
-    /// The error in words. If a compaction begins without one: the copies that it does not reach, one on each line.
+    /// The error in words. Without one: the copies that the compaction does not reach, one on each line.
     pub error_message: Option<String>,
     /// The partitions that were asked for.
     pub partitions: Vec<CompactedPartition>,

@@ -4,16 +4,18 @@ A customer's address gets a tombstone, and the topic is compacted, as compaction
 the address is deleted.
 
 Expected: no file of the node has the address, and after the purge that the command names, no object has it. The command exits
-with 1 while earlier backups or min.compaction.lag.ms keep it. With --control, the topic is not compacted, and the address stays.
+with 1 while backups, set-aside files, deleted segments or min.compaction.lag.ms keep it.
+With --control, the topic is not compacted, and the address stays.
 """
 
 import contextlib
+import shutil
 
 from confluent_kafka import Producer
 
 from harness.cases.three_nodes import BINARY, CONTROL, attempt, finish
 from harness.cases.with_store import single
-from harness.nodes import run
+from harness.nodes import run, wait_for
 
 ADDRESS = b"1 Example Street"
 
@@ -58,6 +60,22 @@ with single("coreline.backup.interval.ms=600000", "coreline.backup.delete.delay.
     for _ in range(2):
         cluster.run("backup", "create")
     in_store = copies(cluster.store)
+
+    for copy, named in (
+        ("set-aside/1/journal/shard-0/000000.journal", "set-aside/1/journal on broker 1"),
+        ("set-aside/2/customers-0/00000000000000000000.log", "set-aside/2/customers-0 on broker 1"),
+        ("customers-0/00000000000000000000.log.deleted", "deleted segments on broker 1"),
+    ):
+        file = cluster[1].data / copy
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.touch()
+        left = compact("customers", "--except-backups")
+        assert left.returncode == 1 and named in left.stderr, left
+        file.unlink()
+        shutil.rmtree(cluster[1].data / "set-aside", ignore_errors=True)
+    cluster.run("setting", "set", "coreline.backup.interval.ms=0")
+    assert wait_for(lambda: "remain in disabled backups" in compact("customers").stderr, 30)
+    assert [compact("customers", *flags).returncode for flags in ([], ["--except-backups"])] == [1, 0]
 
     cluster.create("young", [[1]], cleanup_policy="compact", min_compaction_lag_ms=3600000)
     send("young", [("customer-42", ADDRESS), ("customer-42", None)])
