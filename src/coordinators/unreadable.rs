@@ -9,7 +9,7 @@
 //! ```
 
 use bytes::Bytes;
-use coreline_formats::ids::ProducerId;
+use coreline_formats::ids::{Offset, ProducerId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -52,7 +52,14 @@ impl Unreadable {
         };
     }
 
-    /// Does the same for a record of a transaction.
+    /// Notes an intact batch whose records cannot be read. It stands for a record that has no owner, and a key of an unknown type:
+    /// a tombstone of that key discards it. Compaction cannot pass the batch, so that tombstone stays as long.
+    pub(crate) fn note_batch(&mut self, offset: Offset, why: &str) {
+        let key = [&b"\xff\xff"[..], &offset.0.to_be_bytes()[..]].concat();
+        self.note(&key, Some(Fault { owner: None, why: format!("the batch at offset {offset}: {why}") }));
+    }
+
+    /// Does the same as [`Self::note`] for a record of a transaction.
     pub(crate) fn note_pending(&mut self, producer: ProducerId, key: &[u8], fault: Option<Fault>) {
         if fault.is_some() || self.faults.contains_key(key) || self.pending.contains_key(&producer) {
             self.pending.entry(producer).or_default().insert(Bytes::copy_from_slice(key), fault);

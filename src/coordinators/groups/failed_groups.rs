@@ -6,6 +6,7 @@ use super::records::{Key, ReplayError};
 use super::share::records::ShareKey;
 use super::{Effects, Now, Record, Request, Topics};
 use crate::unreadable::{Discard, Fault, Unreadable};
+use coreline_formats::ids::Offset;
 use coreline_formats::protocol::wire::Reader;
 use std::sync::Arc;
 
@@ -58,6 +59,11 @@ impl Coordinator {
     /// Returns the records that could not be replayed. The driver must refuse all requests about their groups.
     pub const fn unreadable(&self) -> &Unreadable {
         &self.unreadable
+    }
+
+    /// Notes a batch whose records cannot be read as [unreadable](Self::unreadable); call it in log order.
+    pub fn note_unreadable_batch(&mut self, offset: Offset, why: &str) {
+        self.unreadable.note_batch(offset, why);
     }
 
     pub(super) fn set_failed_groups_aside(&mut self) {

@@ -16,7 +16,7 @@ use super::{Effects, Event, Now, Producer, Record, Request, Response, Token, Top
 use crate::coordinator::ListPart;
 use crate::unreadable::{Fault, Unreadable};
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::ids::ProducerId;
+use coreline_formats::ids::{Offset, ProducerId};
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
@@ -133,6 +133,11 @@ impl Coordinator {
             self.entries.insert(id, Entry { txn, timeout_at: None, waiting: Vec::new() });
         }
         Ok(())
+    }
+
+    /// Notes a batch whose records cannot be read as [unreadable](Self::unreadable); call it in log order.
+    pub fn note_unreadable_batch(&mut self, offset: Offset, why: &str) {
+        self.unreadable.note_batch(offset, why);
     }
 
     /// Returns the records that could not be replayed. The driver must refuse all requests about their ids.

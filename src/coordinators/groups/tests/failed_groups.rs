@@ -62,3 +62,17 @@ fn a_share_group_survives_the_loss_of_its_own_record() {
     assert_eq!(discard(&mut world, Some(GROUP), false).len(), 1);
     assert!(matches!(world.other(0, find(false)), Response::FindShareGroup(Ok(_))));
 }
+
+#[test]
+fn an_unreadable_batch_is_reported_until_it_is_discarded() {
+    let (mut world, offset) = (World::new(), coreline_formats::ids::Offset(7));
+    world.coordinator.note_unreadable_batch(offset, "why");
+    assert_eq!(failed(&world), [None]);
+    assert_eq!(discard(&mut world, None, false), ["the batch at offset 7: why"]);
+    let mut later = Coordinator::new(GroupsConfig::default(), 2);
+    later.note_unreadable_batch(offset, "why");
+    for record in &world.log {
+        later.replay(&record.key, record.value.as_deref(), 0).expect("a tombstone");
+    }
+    assert_eq!(later.unreadable().count(), 0);
+}
