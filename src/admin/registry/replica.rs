@@ -128,7 +128,9 @@ impl Cursor {
             }
         });
         if let Err(why) = read {
-            self.refuse(name, header.base_offset.0, &why.to_string());
+            let (offset, why) = (header.base_offset.0, why.to_string());
+            registry.note_unreadable_batch((log, offset), name, &why);
+            self.refuse(name, offset, &why);
         }
     }
 
@@ -450,6 +452,26 @@ mod tests {
         *all[2].last_mut().expect("a record") ^= 1;
         let why = cursor().apply(&fetched(&all, Vec::new()), &mut Registry::default()).expect_err("a bit has changed");
         assert!(why.starts_with("_schemas: the batch at offset 2 is corrupt"), "{why}");
+    }
+
+    #[test]
+    fn a_batch_with_unreadable_records_is_reported_until_it_is_discarded() {
+        use coreline_registry::rest::{RestMethod, RestRequest};
+        // It claims to be compressed with gzip.
+        let mut bytes = batch(0, 0, 7);
+        bytes[22] |= 1;
+        let checksum = crc32c::crc32c(&bytes[21..]).to_be_bytes();
+        bytes[17..21].copy_from_slice(&checksum);
+        let mut registry = Registry::default();
+        assert_eq!(cursor().apply(&fetched(&[bytes], Vec::new()), &mut registry), Ok(()));
+        assert!(registry.trouble().is_some_and(|it| it.cause.contains("the batch at offset 0 of _schemas")));
+        let path = vec!["unreadable".to_owned()];
+        let request = RestRequest { method: RestMethod::Delete, path, query: Vec::new(), body: "".into() };
+        let coreline_registry::Decision::Write { records, .. } = registry.decide(&request) else { panic!("no change") };
+        for record in records {
+            registry.apply(Some(&record.key), record.value.as_deref()).expect("valid");
+        }
+        assert!(registry.trouble().is_none());
     }
 
     #[test]

@@ -5,7 +5,7 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_config::BrokerConfig;
 use coreline_coordinators::coordinator::{Client, Effects, InTransaction, Now, Token};
 use coreline_coordinators::unreadable::Unreadable;
-use coreline_formats::ids::ProducerId;
+use coreline_formats::ids::{Offset, ProducerId};
 use coreline_formats::protocol::ApiKey;
 use coreline_shards::activity::Work;
 use std::fmt::{self, Debug};
@@ -112,6 +112,13 @@ pub(crate) enum Replayed<'a> {
         producer_id: Option<ProducerId>,
         /// When the record was written, in wall-clock milliseconds.
         written_ms: i64,
+    },
+    /// An intact batch whose records cannot be read.
+    UnreadableBatch {
+        /// Its base offset.
+        offset: Offset,
+        /// What is wrong with it.
+        why: &'a str,
     },
     /// The end of a producer's transaction.
     Marker {

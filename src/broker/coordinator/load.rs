@@ -173,12 +173,36 @@ fn replay_batch<K: Kind>(machine: &mut K::Machine, bytes: &[u8], next: &mut Offs
     }
     let producer_id = header.is_transactional().then_some(header.producer_id);
     let mut count = 0;
-    batch::for_each_record(&header, bytes, DECOMPRESSED_BYTES_MAX, |record| {
+    let read = batch::for_each_record(&header, bytes, DECOMPRESSED_BYTES_MAX, |record| {
         let Some(key) = record.key.filter(|_| record.offset >= from) else { return };
         count += 1;
         let replayed = Replayed::Record { key, value: record.value, producer_id, written_ms: record.timestamp };
         K::replay(machine, replayed);
-    })
-    .map_err(text)?;
+    });
+    // Its checksum is right, so no repair helps.
+    if let Err(error) = read {
+        K::replay(machine, Replayed::UnreadableBatch { offset: header.base_offset, why: &text(error) });
+    }
     Ok(count)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::coordinator::groups::GroupKind;
+    use coreline_coordinators::groups::Coordinator;
+    use coreline_coordinators::groups::config::GroupsConfig;
+    use coreline_formats::ids::LeaderEpoch;
+
+    #[test]
+    fn a_batch_with_unreadable_records_is_reported_and_fails_no_load() {
+        let mut bytes = batch::BatchBuilder::default().push(0, None, None).build(Offset(7), LeaderEpoch(0));
+        // The record claims 63 bytes.
+        bytes[61] = 126;
+        let checksum = crc32c::crc32c(&bytes[21..]).to_be_bytes();
+        bytes[17..21].copy_from_slice(&checksum);
+        let (mut machine, mut next) = (Coordinator::new(GroupsConfig::default(), 0), Offset(7));
+        assert_eq!(replay_batch::<GroupKind>(&mut machine, &bytes, &mut next), Ok(0));
+        assert_eq!((machine.unreadable().count(), next), (1, Offset(8)));
+    }
 }

@@ -111,6 +111,13 @@ impl Registry {
         }
     }
 
+    /// Notes an intact batch whose records cannot be read. It stands for a record whose key cannot be read, so a tombstone of that
+    /// key discards it. Compaction cannot pass the batch, so that tombstone stays as long.
+    pub fn note_unreadable_batch(&mut self, (log, offset): (Log, i64), topic: &str, why: &str) {
+        let key = format!("the batch at offset {offset} of {topic}");
+        self.note_unreadable_key(log, key.as_bytes(), Some(&[]), &format!("{key}: {why}"));
+    }
+
     /// Keeps the id in an unreadable value from being given to another schema: topics may have records with it. If even the id
     /// cannot be read, it is at most the next one.
     pub(super) fn reserve_id(&mut self, log: Log, within: &str, value: &[u8]) {

@@ -144,6 +144,10 @@ impl Kind for GroupKind {
             Replayed::Record { key, value, producer_id: Some(producer), .. } => {
                 machine.replay_in_transaction(producer, key, value)
             }
+            Replayed::UnreadableBatch { offset, why } => {
+                machine.note_unreadable_batch(offset, why);
+                Ok(())
+            }
             Replayed::Marker { producer_id, commit } => {
                 machine.end_transaction(producer_id, Ended::in_order(commit));
                 Ok(())

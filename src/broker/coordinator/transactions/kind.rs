@@ -96,9 +96,11 @@ impl Kind for TransactionKind {
     }
 
     fn replay(machine: &mut Coordinator, record: Replayed<'_>) {
-        if let Replayed::Record { key, value, .. } = record {
+        match record {
             // The state machine keeps the error: a later record may replace this one.
-            let _ = machine.replay(key, value);
+            Replayed::Record { key, value, .. } => _ = machine.replay(key, value),
+            Replayed::UnreadableBatch { offset, why } => machine.note_unreadable_batch(offset, why),
+            Replayed::Marker { .. } => {}
         }
     }
 
