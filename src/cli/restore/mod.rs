@@ -24,6 +24,7 @@ use crate::CommonArgs;
 use crate::dry_run::DryRun;
 use crate::import::NewDirectory;
 use crate::log::data_dir::{properties_of_any, random_bytes};
+use crate::refusal::refusal;
 use crate::terminal::note;
 use crate::tier::StoreSettings;
 pub(crate) use backup_selection::{Choice, NO_BACKUP, Selection, expired_before, parse_point, when};
@@ -45,8 +46,7 @@ use std::rc::Rc;
 pub(crate) use tiered::check_tiered;
 
 const REQUESTS_AT_ONCE: usize = 16;
-const WOULD_LOSE: &str =
-    "the restore would lose records, as the plan shows. To continue without them, add --accept-loss";
+const WOULD_LOSE: &str = "the restore would lose records, as the plan shows";
 
 /// Restore a cluster or one topic from a backup in the object store.
 ///
@@ -379,9 +379,13 @@ impl Steps<'_> {
         }
         file_settings::open_to_everybody(restore, config).map_or(Ok(()), Err)?;
         if let Some(why) = survey.expiry.as_ref().filter(|_| !args.accept_loss) {
-            return Err(why.clone());
+            return Err(refusal(why, &["--accept-loss"]));
         }
-        if survey.losses.is_empty() || args.accept_loss { Ok(Some(survey)) } else { Err(WOULD_LOSE.to_owned()) }
+        if survey.losses.is_empty() || args.accept_loss {
+            Ok(Some(survey))
+        } else {
+            Err(refusal(WOULD_LOSE, &["--accept-loss"]))
+        }
     }
 
     /// Begins or resumes writing the directories. A dry run only checks them, and gets `None`.

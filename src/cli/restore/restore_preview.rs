@@ -135,7 +135,7 @@ impl Survey {
         self.expiry = (!endangered.is_empty()).then(|| {
             format!(
                 "retention deletes many or all records of {} as soon as the nodes start, because the backup is older than {} % of \
-                 retention.ms. To keep them, add --keep-expired on all nodes; otherwise add --accept-loss",
+                 retention.ms (to keep them, add --keep-expired on all nodes)",
                 printable(&first_few(&endangered)),
                 expiry::AGE_PERCENT_MAX
             )

@@ -250,7 +250,7 @@ pub(super) async fn run(
     }
     let loses_records = !choice.losses.is_empty() || sources.iter().any(|source| !source.losses.is_empty());
     if loses_records && !args.accept_loss {
-        return Err(super::WOULD_LOSE.to_owned());
+        return Err(refusal(super::WOULD_LOSE, &["--accept-loss"]));
     }
     // A group without a position skips its backlog by default.
     if let Some(unread) = unread.filter(|_| !args.accept_loss) {

@@ -45,7 +45,7 @@ with single(*BACKUPS, "log.retention.check.interval.ms=3600000") as cluster:
         text = run(BINARY, "restore", "--config", config, *flags)
         assert "deletes many or all records of brief as soon" in text and "retention.ms=604800000 at once deletes any records from before" in text, text
     code, text = cli("restore", "--config", config, "--execute", "--force")
-    assert code == 1 and "add --keep-expired" in text.splitlines()[-1], text
+    assert code == 1 and "add --keep-expired" in text.splitlines()[-2] and text.rstrip().endswith("--execute --force --accept-loss"), text
     restore(cluster, "--keep-expired")
     lifted = [topic for topic in ("brief", "plain") if re.search(r"(?<!\.)retention\.ms\W+-1\b", cluster.run("topic", "describe", topic))]
     assert lifted == ["brief"], lifted
