@@ -5,7 +5,7 @@
 use crate::consistent_cut::{self, Cut, Mode, Participants};
 use crate::driver::Driver;
 use crate::error::BackupError;
-use crate::format::{Backup, Chain, Details, Gaps, Head, INDEX, Latest, Name, PACKS_FROM, partitions, seal};
+use crate::format::{Backup, Chain, Details, Gaps, Head, INDEX, Latest, Name, PACKS_FROM, Positions, partitions, seal};
 use crate::kept::{Kept, Point};
 use crate::merge_rules::{Rules, pack_attempts};
 use crate::messages::{Call, Step, Task};
@@ -341,7 +341,8 @@ impl<R: Runtime> Driver<R> {
         }
         let shortfall = details.shortfall(&now);
         let metadata = encode_image(&without_plain_secrets(image)).into();
-        (Backup { metadata, chains, details: Some(details), stable }, shortfall)
+        let positions = Positions { stable, metadata_index: image.index };
+        (Backup { metadata, chains, details: Some(details), positions }, shortfall)
     }
 
     /// Returns true if new backups are kept.

@@ -264,10 +264,25 @@ pub struct Backup {
     /// A backup without them is complete.
     #[serde(deserialize_with = "appended", skip_serializing_if = "Option::is_none")]
     pub details: Option<Details>,
-    /// The last stable offset of each tiered partition that has chunks. It is empty without `details`, and release 0.4.0
-    /// ignores it.
-    #[serde(deserialize_with = "appended", skip_serializing_if = "BTreeMap::is_empty")]
+    /// Empty without `details`.
+    #[serde(deserialize_with = "appended", skip_serializing_if = "Positions::is_empty")]
+    pub(crate) positions: Positions,
+}
+
+/// The fields of an index that release 0.4.0 ignores.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Positions {
+    /// The last stable offset of each tiered partition that has chunks.
     pub(crate) stable: BTreeMap<PartitionId, i64>,
+    /// The index of the metadata; 0 if it is not known. Release 0.5.0 ignores it.
+    #[serde(deserialize_with = "appended")]
+    pub(crate) metadata_index: u64,
+}
+
+impl Positions {
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 impl Backup {
@@ -278,7 +293,7 @@ impl Backup {
     pub fn image(&self) -> Result<ClusterImage, String> {
         let records = decode_records(Bytes::copy_from_slice(&self.metadata));
         let records = records.map_err(|error| format!("the metadata of the backup cannot be read: {error}"))?;
-        let image = ClusterImage::from_snapshot(0, records);
+        let image = ClusterImage::from_snapshot(self.positions.metadata_index, records);
         let missing = partitions(&image).find(|id| !self.chains.contains_key(id));
         match missing {
             Some(id) => Err(format!("the backup lacks {}", image.partition_name(id))),
@@ -302,7 +317,7 @@ impl Backup {
     /// Tiered storage may have uploaded them after the backup.
     pub fn stable_in_chunks(&self, id: PartitionId) -> Option<(std::ops::Range<i64>, LeaderEpoch)> {
         let chain = self.chains.get(&id)?;
-        let offsets = chain.start..*self.stable.get(&id)?;
+        let offsets = chain.start..*self.positions.stable.get(&id)?;
         (!offsets.is_empty()).then_some((offsets, chain.checked_in))
     }
 

@@ -68,9 +68,12 @@ fn last_epoch(image: &ClusterImage) -> Option<LeaderEpoch> {
     of_partitions.chain(image.brokers.values().map(|broker| broker.leader_epoch())).max()
 }
 
-/// Returns the lowest metadata index of the incarnation that wrote the metadata of a backup. A backup does not store the index,
-/// but each restore raises it by one step, like the leader epochs.
+/// Returns the lowest metadata index of the incarnation that wrote the metadata of a backup. A backup of release 0.5.0 lacks
+/// the index. Its leader epochs tell it, unless something else than restores has raised them by as much.
 pub fn incarnation_index(image: &ClusterImage) -> u64 {
+    if image.index > 0 {
+        return image.index - image.index % INDEX_STEP;
+    }
     u64::try_from(last_epoch(image).unwrap_or_default().0 / EPOCH_STEP).unwrap_or(0) * INDEX_STEP
 }
 

@@ -1,9 +1,12 @@
 //! The formats of release b1b18319, which has no appended fields. Its code has written the files in `testdata`.
 
+use super::failures::simulate;
 use super::model::id;
 use crate::format::{HEAD, INDEX, seal, unseal};
-use crate::{Backup, Chain, Ends, Head, Quiet, Report, decode, encode};
-use coreline_formats::ids::PartitionId;
+use crate::{Backup, Chain, Details, Ends, Head, Quiet, Report, decode, encode, incarnation_index};
+use coreline_cluster::controller::MetadataRecord;
+use coreline_formats::ids::{LeaderEpoch, PartitionId};
+use std::collections::BTreeMap;
 
 #[test]
 fn a_backup_of_the_first_format_opens_and_is_written_as_it_was() {
@@ -27,4 +30,26 @@ fn both_releases_read_the_reports_of_the_other() {
     assert_eq!(decode(&encode(&report)).as_ref(), Ok(&report));
     let first: First = decode(&encode(&report)).expect("the appended field is ignored");
     assert_eq!(decode(&encode(&first)), Ok(Report::failed("plain-0: why".to_owned())));
+}
+
+#[test]
+fn high_leader_epochs_do_not_pass_for_a_restore_and_release_0_5_reads_the_index() {
+    type Earlier = (Vec<u8>, BTreeMap<PartitionId, Chain>, Option<Details>, BTreeMap<PartitionId, i64>);
+    simulate(async |world| {
+        let plain = id("plain", 0);
+        let mut partition = world.partition(plain);
+        // As after two recoveries of the quorum.
+        partition.leader_epoch = LeaderEpoch(1 << 17);
+        world.apply(&MetadataRecord::PartitionsChanged {
+            topic: plain.topic,
+            partitions: vec![(plain.index, partition)],
+        });
+        world.back_up_for(&world.driver(0), 1).await;
+        let backup = world.last_backup().await;
+        assert_eq!(incarnation_index(&backup.image().expect("valid")), 0);
+        let earlier: Earlier = unseal(INDEX, &seal(INDEX, &backup)).expect("the appended field is ignored");
+        let without: Backup = unseal(INDEX, &seal(INDEX, &earlier)).expect("valid");
+        assert_eq!(without.chains, backup.chains);
+        assert_eq!(incarnation_index(&without.image().expect("valid")), 1 << 32);
+    });
 }
