@@ -128,8 +128,10 @@ class Audit:
             deployment.main[node].data.rename(deployment.main.home / f"node{node}-before-restore")
         plan = ["restore", "--config", deployment.main[1].config, "--brokers", brokers, "--json"]
         deployment.wait("the old cluster counts as dead", lambda: not json.loads(must(deployment.run(*plan)))["warning"])
+        # The shutdown may have left a partial backup, and the restore then needs a choice. The plan is that of the complete one.
+        chosen = ["--backup", json.loads(must(deployment.run(*plan)))["backup"]]
         for node in RACKS:
-            must(deployment.run("restore", "--config", deployment.main[node].config, "--brokers", brokers, "--execute"))
+            must(deployment.run("restore", "--config", deployment.main[node].config, "--brokers", brokers, *chosen, "--execute"))
         deployment.standby.spawn(1)
         deployment.main.start(*RACKS, seconds=SETTLE_S)
         deployment.await_health()
