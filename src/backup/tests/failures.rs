@@ -15,6 +15,7 @@ use coreline_io::sim::{SimOptions, SimWorld};
 use coreline_io::{Clock, TaskGroup, Tasks};
 use coreline_jobs::PATIENCE;
 use futures_util::future::join;
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::future::ready;
 use std::ops::Range;
@@ -311,6 +312,40 @@ fn a_long_backup_leaves_the_head_of_a_forced_restore_alone() {
         let (outcome, fenced) = join(driver.back_up(Mode::Strict), restore).await;
         assert!(outcome.is_err_and(|why| why.to_string().contains("a restore has changed the backup")));
         assert_eq!(world.head().await, fenced);
+    });
+}
+
+/// A store that lists the folder `backup/64` until that is deleted, although it has no object.
+struct WithEmptyFolder(Rc<dyn ObjectStore>, Cell<bool>);
+
+impl ObjectStore for WithEmptyFolder {
+    fn get(&self, key: &str, range: Option<Range<u64>>) -> Response<Option<(Bytes, Version)>> {
+        self.0.get(key, range)
+    }
+
+    fn put(&self, key: &str, parts: Vec<Bytes>, condition: Condition) -> Response<Version> {
+        self.0.put(key, parts, condition)
+    }
+
+    fn list(&self, folder: &str) -> Response<Vec<String>> {
+        let (listed, empty) = (self.0.list(folder), (folder == "backup" && self.1.get()).then(|| "64".to_owned()));
+        Box::pin(async move { listed.await.map(|names| names.into_iter().chain(empty).collect::<Vec<String>>()) })
+    }
+
+    fn delete(&self, key: &str) -> Response<()> {
+        self.1.set(self.1.get() && key != "backup/64");
+        self.0.delete(key)
+    }
+}
+
+#[test]
+fn an_empty_folder_is_removed() {
+    simulate(async |world| {
+        let store = Rc::new(WithEmptyFolder(Rc::new(world.store.clone()), Cell::new(true)));
+        let mut driver = world.driver(0);
+        driver.archive = Archive::new(store.clone());
+        world.back_up_for(&driver, 4).await;
+        assert!(!store.1.get());
     });
 }
 
