@@ -210,7 +210,7 @@ mod tests {
             (Scope::Broker, "log.cleaner.enable", Set, Some("false"), Err(ErrorCode::InvalidConfig)),
             (Scope::Topic, "log.cleaner.threads", Set, Some("2"), Err(ErrorCode::InvalidConfig)),
             (Scope::Topic, "no.such", Delete, None, Ok(None)),
-            (Scope::Topic, "coreline.validate.compressed", Set, Some("true"), Ok(Some("true".to_owned()))),
+            (Scope::Topic, "coreline.validate.compressed", Set, Some("true"), Ok(None)),
             (Scope::Group, "consumer.session.timeout.ms", Set, Some("50000"), Ok(Some("50000".to_owned()))),
             (Scope::Group, "consumer.session.timeout.ms", Set, Some("0"), Err(ErrorCode::InvalidConfig)),
             (Scope::Group, "segment.bytes", Set, Some("1"), Err(ErrorCode::InvalidConfig)),

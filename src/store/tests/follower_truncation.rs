@@ -307,6 +307,9 @@ fn truncate_without_room(files: &[&str]) {
         }
     });
     node.crash();
+    // The write that was stuck may have reached the file in part.
+    let segment = std::path::Path::new("/data/topic0-0/00000000000000000000.log");
+    node.put_file(segment, &node.file_contents(segment).expect("it was flushed")[..2 * block(0).len()]);
     node.disk_faults(|f| {
         f.clear();
         files.iter().for_each(|file| f.no_room(DiskOp::Write, file));

@@ -314,8 +314,11 @@ fn a_dead_letter_topic_is_confirmed_only_when_the_leases_of_other_brokers_have_e
         nodes[0].world.block_on(async {
             let raise =
                 |(name, level): (&str, i16)| MetadataRecord::FeatureLevelChanged { name: name.to_owned(), level };
-            Node::decide(&nodes, &[(SHARE_VERSION, 2), (METADATA_VERSION, RELEASE_4_4)].map(raise));
+            for node in &nodes {
+                drop(node.connect().await);
+            }
             let mut admin = nodes[0].connect().await;
+            Node::decide(&nodes, &[(SHARE_VERSION, 2), (METADATA_VERSION, RELEASE_4_4)].map(raise));
             let began = nodes[0].runtime().now();
             configure(&mut admin, &[setting]).await;
             assert_eq!(nodes[0].runtime().now().since(began) >= lease, waits, "{brokers} brokers, {setting:?}");
