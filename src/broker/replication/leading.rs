@@ -23,7 +23,7 @@ use coreline_io::sync::Notify;
 use coreline_store::EndOffsets;
 use follower_watch::FollowerWatch;
 use futures_util::future::select;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::rc::Rc;
@@ -67,6 +67,7 @@ pub(super) struct Leader<R: Runtime> {
     followed_within: Duration,
     follower_watch: FollowerWatch,
     hand_overs: RefCell<hand_overs::HandOvers>,
+    is_quorum_leaving: Cell<bool>,
 }
 
 impl<R: Runtime> Leader<R> {
@@ -94,6 +95,7 @@ impl<R: Runtime> Leader<R> {
             followed_within: (fetch_wait + thresholds.silent() + thresholds.slow()).min(session / 2),
             follower_watch: FollowerWatch::new(thresholds),
             hand_overs: RefCell::default(),
+            is_quorum_leaving: Cell::new(false),
         })
     }
 

@@ -268,6 +268,7 @@ impl<R: Runtime> Replication<R> {
         if image.index == seen.index && seen.index > 0 && has_same_settings {
             return;
         }
+        self.leader.watch_quorum(&image);
         self.throttles.borrow_mut().update(&seen, &image, self.shard.node_id(), self.shard.runtime.now().since_start());
         // The address of a leader, a rack or a setting about in-sync replicas may have changed.
         let is_same = has_same_settings

@@ -1,6 +1,8 @@
 //! Prepares the planned [hand-overs](coreline_cluster::controller::hand_overs) of the partitions that this shard leads.
 
 use super::Leader;
+use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::voters::Voter;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId};
 use coreline_io::Runtime;
 use std::collections::BTreeMap;
@@ -16,8 +18,17 @@ pub(super) type HandOvers = BTreeMap<PartitionId, (LeaderEpoch, i64)>;
 
 impl<R: Runtime> Leader<R> {
     /// Returns true if `acks=1` counts as `acks=all` in a partition.
+    ///
+    /// When a whole cluster shuts down, no controller is left to arrange a hand-over, and any of the replicas may return first.
     pub(crate) fn is_handing_over(&self, id: PartitionId) -> bool {
-        self.hand_overs.borrow().contains_key(&id)
+        self.is_quorum_leaving.get() || self.shard.shutdown.is_requested() || self.hand_overs.borrow().contains_key(&id)
+    }
+
+    /// Notes whether so many voters are fenced brokers that the others are no quorum.
+    pub(crate) fn watch_quorum(&self, image: &ClusterImage) {
+        let is_fenced = |voter: &&Voter| image.brokers.get(&voter.node).is_some_and(|broker| broker.fenced);
+        let fenced = image.voters.values().filter(is_fenced).count();
+        self.is_quorum_leaving.set(fenced > 0 && 2 * fenced >= image.voters.len());
     }
 
     /// Begins the hand-overs of these partitions to their successors, and ends all others. Returns nothing once the

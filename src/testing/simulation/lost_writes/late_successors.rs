@@ -54,3 +54,18 @@ fn a_record_that_was_never_acknowledged_keeps_no_follower_from_leading() {
         cluster.check(next).await;
     });
 }
+
+#[test]
+fn the_last_node_of_a_cluster_that_shuts_down_acknowledges_nothing_that_only_it_has() {
+    with_cluster_of(scenario(), &[("min.insync.replicas", "2")], async |cluster| {
+        cluster.write(2).await;
+        let [leader, next, last] = Order::try_from(cluster.all_in_sync().await.replicas).expect("three replicas");
+        for server in [next, last] {
+            assert!(cluster.try_write(leader, 1).await);
+            cluster.hosts.all[server].stop().await;
+            cluster.hosts.all[server].stay_down();
+        }
+        // Its lease still holds. But the others may return without it, and one of them is eligible.
+        assert!(!cluster.try_write(leader, 1).await);
+    });
+}
