@@ -92,6 +92,12 @@ impl<R: Runtime> Tiers<R> {
         Ok(standing)
     }
 
+    /// Returns true if this broker sees another store than its cluster. The first broker may have chosen that alone, with a wrong
+    /// mount, so a follower must not rely on what its leader has uploaded.
+    pub async fn sees_another_store(&self) -> bool {
+        !self.is_rehearsal() && !self.proof.holds.get() && self.standing().await == Ok(Standing::Elsewhere)
+    }
+
     async fn find_standing(&self) -> Result<Standing, TierError> {
         // A location is recorded after its owner is written, and a lineage before.
         let had_location = self.logs.identity().location.is_some();
@@ -242,9 +248,7 @@ impl<R: Runtime> Tiers<R> {
             let Some(refusal) = standing.refusal(me, self.bucket.cluster_id()) else {
                 return self.test_writes().await.map(|()| None);
             };
-            // The first broker may have chosen the store alone, with a wrong mount. Its followers would delete what it uploads there.
-            let has_others = self.logs.electorate().is_some_and(|(_, brokers)| brokers > 1);
-            if standing == Standing::Elsewhere && (self.options.has_tiered_topics || has_others) {
+            if standing == Standing::Elsewhere && self.options.has_tiered_topics {
                 return Ok(Some(refusal.to_string()));
             }
             if has_used || has_topics || !self.is_used().await? {

@@ -659,7 +659,13 @@ impl<R: Runtime> Follower<R> {
         if is_behind && self.moving_starts.borrow_mut().insert(id) {
             let (this, start) = (Rc::clone(self), Offset(news.log_start));
             spawn(&self.shard, "log start of a leader", async move {
-                if let Err(error) = this.shard.store.log(id).follow_log_start(epoch, start).await {
+                let store = &this.shard.store;
+                if let Some(tiers) = store.log(id).tiered_spec().and_then(|_| store.tiers())
+                    && tiers.sees_another_store().await
+                {
+                    // The check of the store reports it.
+                    this.shard.runtime.sleep(DISK_AGAIN).await;
+                } else if let Err(error) = store.log(id).follow_log_start(epoch, start).await {
                     tracing::debug!(partition = %id, "the log start stays: {error}");
                     this.shard.runtime.sleep(DISK_AGAIN).await;
                 }

@@ -16,7 +16,7 @@ use crate::{
 use bytes::Bytes;
 use coreline_cluster::controller::object_store::replaces_location;
 use coreline_cluster::controller::object_store::restore_of;
-use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::log::batch::{self, BatchBuilder};
 use coreline_formats::log::log_config::{LogConfig, Tiering};
 use coreline_formats::log::retention::{LocalFacts, Policy};
@@ -69,7 +69,6 @@ struct Broker {
     identity: Rc<Cell<Identity>>,
     backup: RefCell<BackupFacts>,
     kept_backups: Cell<usize>,
-    electorate: Cell<Option<(BrokerId, usize)>>,
     is_in_doubt: Cell<bool>,
     is_short_of_space: Cell<bool>,
     /// All batches since offset 0, including those that the broker has deleted.
@@ -144,10 +143,6 @@ impl LocalLogs for Broker {
 
     fn metadata_index(&self) -> u64 {
         self.view.get().index
-    }
-
-    fn electorate(&self) -> Option<(BrokerId, usize)> {
-        self.electorate.get()
     }
 
     fn identity(&self) -> Identity {

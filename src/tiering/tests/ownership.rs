@@ -240,21 +240,12 @@ fn a_broker_without_the_mount_neither_writes_nor_hides_anything() {
         assert!(matches!(unmounted.read_all(), Err(TierError::Blocked { .. })));
         assert_eq!((unmounted.keys(), single.broker.start()), (before, 32));
         assert!(unmounted.problems().contains("mount the store"), "{}", unmounted.problems());
+        assert!(single.world.block_on(unmounted.tiers.sees_another_store()));
     }
     let mounted = single.restart();
+    assert!(!single.world.block_on(mounted.tiers.sees_another_store()));
     mounted.clean_up_for(5);
     assert_eq!(mounted.read_all(), Ok((0, single.broker.between(0, 48))));
-}
-
-#[test]
-fn a_broker_that_sees_another_store_does_not_start_beside_others() {
-    let single = Single::new(0, [], small_options());
-    single.world.block_on(single.tiers.check()).expect("it is empty");
-    let second = Single { bucket: Rc::default(), ..single.join(&single.broker) }.restart();
-    let obstacle = || single.world.block_on(second.tiers.obstacle_to_start(true));
-    assert!(matches!(obstacle(), Err(TierError::Blocked { .. })), "a single broker serves its local records");
-    second.broker.electorate.set(Some((BrokerId(2), 2)));
-    assert!(matches!(obstacle(), Ok(Some(why)) if why.contains("mount the store")));
 }
 
 #[test]
