@@ -108,11 +108,14 @@ fn decode(note: &[u8]) -> Option<BTreeMap<String, String>> {
     (encode(&defaults) == text).then_some(defaults)
 }
 
-/// Compares the settings of a broker with the [note](retention_note) of those that it has applied before.
+/// Compares the settings of a broker with the [note](retention_note) of those that it has applied before. Without a note, as
+/// after an upgrade, nothing shows that they are not new, and the built-in defaults take its place.
 ///
 /// # Errors
 /// A protected topic would lose records sooner, or a corrupt note cannot tell.
-pub fn check_retention(image: &ClusterImage, config: &BrokerConfig, note: &[u8]) -> Result<(), String> {
+pub fn check_retention(image: &ClusterImage, config: &BrokerConfig, note: Option<&[u8]>) -> Result<(), String> {
+    let built_in = retention_note(&BrokerConfig::default());
+    let note = note.unwrap_or(built_in.as_bytes());
     let now = defaults_of_file(config);
     if note == encode(&now).as_bytes() {
         return Ok(());
@@ -136,8 +139,8 @@ pub fn check_retention(image: &ClusterImage, config: &BrokerConfig, note: &[u8])
             let changed = before.iter().filter(|(key, value)| now.get(*key) != Some(*value));
             let former: Vec<String> = changed.map(|(key, value)| format!("{key}={value}")).collect();
             return Err(format!(
-                "this node's file would delete records sooner than with {}. Restore that, and change it once the topic has \
-                 its own value. {}",
+                "this node's file would delete records sooner than with {}. Give the topic its own value first; if this \
+                 node must run for that, start it with the former. {}",
                 former.join(", "),
                 protected_message(&topic.name)
             ));
@@ -166,15 +169,16 @@ mod tests {
         let config = |hours: &str| BrokerConfig::of(&[("log.retention.hours", hours)]);
         let note = retention_note(&config("48"));
         let corrupt = note.replace("=1728", "=0728");
+        let (note, corrupt) = (Some(note.as_bytes()), Some(corrupt.as_bytes()));
         let starts = |image: &ClusterImage| {
-            [("1", &note), ("48", &note), ("-1", &note), ("48", &corrupt)]
-                .map(|(hours, note)| check_retention(image, &config(hours), note.as_bytes()).is_ok())
+            [("1", note), ("48", note), ("-1", note), ("48", corrupt), ("48", None), ("168", None)]
+                .map(|(hours, note)| check_retention(image, &config(hours), note).is_ok())
         };
-        assert_eq!(starts(&image), [true; 4]);
+        assert_eq!(starts(&image), [true; 6]);
         image.apply(&set(PROTECTION, "true"));
-        assert_eq!(starts(&image), [false, true, true, false]);
+        assert_eq!(starts(&image), [false, true, true, false, false, true]);
         image.apply(&set("retention.ms", "5000"));
-        assert_eq!(starts(&image), [true, true, true, false]);
+        assert_eq!(starts(&image), [true, true, true, false, true, true]);
     }
 
     #[test]

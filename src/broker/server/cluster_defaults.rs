@@ -101,6 +101,8 @@ pub(super) async fn adopt<R: Runtime>(
     if controller.directory().properties().broker_epoch.is_some() {
         return Ok(!rt.read_file(&pending).await.is_err_and(|error| error.kind == IoErrorKind::NotFound));
     }
+    // A new broker has applied no other defaults, and `admit` compares its file with those of the others.
+    note_retention(rt, config).await;
     let (path, mut told) = (config.data_dir.join(FILE), String::new());
     let (image, others) = loop {
         let problem = match newest_image(rt, handle).await {
@@ -147,6 +149,7 @@ async fn keep<R: Runtime>(rt: &R, config: &BrokerConfig, taken: &BTreeMap<String
         return Ok(());
     }
     log_inherited(config, taken.keys());
+    note_retention(rt, config).await;
     save(rt, config, &shared_defaults::encode(&config.inherit(BTreeMap::new()))).await
 }
 
@@ -187,18 +190,23 @@ pub(super) async fn check_retention<R: Runtime>(
     config: &BrokerConfig,
     image: &ClusterImage,
 ) -> Result<(), ServerError> {
-    let (path, now) = (config.data_dir.join(RETENTION_FILE), protections::retention_note(config));
-    match rt.read_file(&path).await {
-        Ok(note) if note[..] == *now.as_bytes() => return Ok(()),
-        Err(error) if error.kind == IoErrorKind::NotFound => {}
+    let note = match rt.read_file(&config.data_dir.join(RETENTION_FILE)).await {
+        Ok(note) if note[..] == *protections::retention_note(config).as_bytes() => return Ok(()),
+        Err(error) if error.kind == IoErrorKind::NotFound => None,
         // One that cannot be read counts as corrupt.
-        note => protections::check_retention(image, config, &note.unwrap_or_default()).map_err(refused)?,
-    }
+        note => Some(note.unwrap_or_default()),
+    };
+    protections::check_retention(image, config, note.as_deref()).map_err(refused)?;
+    note_retention(rt, config).await;
+    Ok(())
+}
+
+async fn note_retention<R: Runtime>(rt: &R, config: &BrokerConfig) {
+    let note = protections::retention_note(config);
     // A broker must start on a full disk, so that space can be freed.
-    if let Err(error) = rt.write_file_atomic(&path, now.as_bytes()).await {
+    if let Err(error) = rt.write_file_atomic(&config.data_dir.join(RETENTION_FILE), note.as_bytes()).await {
         tracing::warn!("failed to note the defaults for retention; will retry at the next startup: {error}");
     }
-    Ok(())
 }
 
 /// Shuts down a broker that lacks the authorizer when its cluster gets the first ACL, and returns the refusal that its next startup

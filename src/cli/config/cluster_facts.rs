@@ -80,7 +80,9 @@ impl ClusterFacts {
         };
         let note = read_if_there(&config.data_dir.join(RETENTION_FILE)).ok().flatten();
         Ok(Some(Self {
-            shortened_retention: note.and_then(|note| check_retention(&image, config, &note).err()),
+            shortened_retention: check_retention(&image, config, note.as_deref())
+                .err()
+                .filter(|_| config.quorum.is_broker),
             id: found.cluster_id,
             // Earlier releases write the file without it.
             is_older: checksum_in_comment(&file).is_none(),

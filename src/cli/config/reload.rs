@@ -66,7 +66,7 @@ fn guard_protected_topics(config: &BrokerConfig, later: &BrokerConfig) -> Result
     if before == after || !config.quorum.is_broker {
         return Ok(());
     }
-    check_retention(&topics(&config.data_dir), later, before.as_bytes())?;
+    check_retention(&topics(&config.data_dir), later, Some(before.as_bytes()))?;
     let path = config.data_dir.join(RETENTION_FILE);
     // A lower retention may be what frees a full disk.
     if let Err(error) = write_file(&path, after.as_bytes()) {
