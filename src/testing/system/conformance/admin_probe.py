@@ -350,7 +350,7 @@ def alter_quota(types, key, value):
 def scram(deletions, upsertions):
     """deletions: [(user, mechanism)]; upsertions: [(user, mechanism, iterations)]"""
     gone = [cstring(u) + i8(m) + b"\0" for u, m in deletions]
-    new_ = [cstring(u) + i8(m) + i32(n) + cdata(b"salt") + cdata(b"password") + b"\0" for u, m, n in upsertions]
+    new_ = [cstring(u) + i8(m) + i32(n) + cdata(b"salt") + cdata(b"p" * 32 * m) + b"\0" for u, m, n in upsertions]
     return flexible(51, 0, carray(gone) + carray(new_))
 
 

@@ -584,7 +584,9 @@ def produced(name, version, records, **more):
         topic = more.get("topic", w.id if version >= 13 else w.topic)
         acks, transactional = more.get("acks", 1), more.get("transactional")
         request = produce(version, [(topic, [(more.get("index", 0), records)])], acks, transactional)
-        return [w.once(request, produce_answer(version)) for _ in range(more.get("attempts", 1))][-1]
+        answer = w.once(request, produce_answer(version))
+        # Only a refusal is retried: the response to a duplicate has other fields.
+        return w.once(request, produce_answer(version)) if more.get("retries") and "error 6," in str(answer) else answer
     run.__name__ = "produce_" + name
     PROBES.append(run)
 
@@ -626,7 +628,7 @@ produced("negative_partition", 9, batch(), index=-1)
 produced("unknown_topic_id", 13, batch(), topic=b"\x11" * 16)
 produced("zero_topic_id", 13, batch(), topic=bytes(16))
 produced("unknown_partition_of_id", 13, batch(), index=99)
-produced("sequence_gap_at_start", 9, batch(producer=(4242, 0, 7)), attempts=2)  # Coreline asks for a retry first
+produced("sequence_gap_at_start", 9, batch(producer=(4242, 0, 7)), retries=True)  # Coreline asks for a retry first
 produced("idempotent_id_nobody_gave", 9, batch(producer=(4243, 0, 0)))
 
 

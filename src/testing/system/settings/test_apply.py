@@ -42,7 +42,7 @@ def test_a_file_is_applied_exported_and_pruned(node):
     node.run("produce", "shop.customers", "-k", ":", input="a:1\nb:2\n")
     nothing = "{prefixes: [shop.], topics: {}, acls: []}"
     must(apply(server, nothing))
-    refused(apply(server, nothing, "--prune"), "up to 2 records of shop.customers", f"--bootstrap-server {server} --accept-loss --accept-exposure")
+    refused(apply(server, nothing, "--prune"), "up to 2 records of shop.customers", f"--bootstrap-server '{server}' --accept-loss --accept-exposure")
     must(apply(server, nothing, "--prune", "--accept-loss", "--accept-exposure"))
     assert node.run("topic", "list").split() == ["other", "shop.orders"]
     assert json.loads(node.run("acl", "list", "--json")) == []

@@ -15,7 +15,7 @@ provider = Provider()
 
 
 def logged_out(name, **claims):
-    browser = provider.log_in(node.console, {"sub": name, "id_token": claims})
+    browser = provider.log_in(node.console, {"sub": name, "id_token": {"groups": [], **claims}})
     node.expect(f"{name} before the logout", (node.in_console(browser), hint(browser)), (NO_GROUP, None))
     page = browser.post(f"{node.console}/console/logout", headers={"Origin": node.console}, timeout=60)
     node.expect(f"{name} after the logout", (node.in_console(browser), "/console/login/end" in page.text), (NOTHING, True))
