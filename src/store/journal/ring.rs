@@ -240,8 +240,16 @@ impl<R: Runtime> Journal<R> {
             let lap = state.laps.back_mut().expect("the current lap");
             (lap.full, lap.bytes) = (true, current.position.get());
             self.old.lap_ended(lap.lap, lap.file, lap.bytes);
+            let ended = lap.file;
             drop(state);
             self.free_front();
+            let mut state = self.state.borrow_mut();
+            // An erasure has ended the lap because it needs the file at rest, so even the only one is not reused at once.
+            if current.must_end.get() && state.free == [ended] && state.laps.is_empty() {
+                let new = state.next_file;
+                state.next_file += 1;
+                state.free.push_front(new);
+            }
         }
         let Some(index) = self.take_file(may_grow) else { return Ok(false) };
         self.state.borrow_mut().taken = Some(index);

@@ -127,3 +127,16 @@ fn the_records_of_a_moved_partition_leave_the_journal_when_its_topic_is_deleted(
         }
     });
 }
+
+#[test]
+fn the_only_file_of_a_journal_is_erased_although_no_lap_is_needed() {
+    let (world, node) = world(1);
+    with_store(&world, &node, async |store| {
+        write_secrets(&store, 1).await;
+        flush(&store, id(1)).await;
+        assert_eq!(paths(&node).iter().filter(|path| path.ends_with(".journal")).count(), 1);
+        store.erase_journal();
+        world.handle().sleep(Duration::from_secs(5)).await;
+        assert_eq!((store.journal_erasure(), journal_has_secret(&node)), (JournalErasure::Done, false));
+    });
+}
