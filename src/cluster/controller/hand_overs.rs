@@ -77,18 +77,23 @@ pub fn needed(
             let (leader, successor) = (before.leader, after.leader);
             // Any other replica may never catch up.
             let is_in_sync = before.isr.contains(&successor) || matches!(command, Command::AlterIsr { .. });
-            let successors = match command {
-                _ if successor == leader || !hands_over(leader) => Vec::new(),
-                _ if is_in_sync => vec![successor],
-                // One of these leads next, after a comparison of their logs.
-                Command::Heartbeat { serves: false, .. } => {
-                    before.eligible.iter().copied().filter(|id| image.is_active(*id)).collect()
-                }
-                _ => Vec::new(),
-            };
-            let partition_epoch = before.partition_epoch;
-            let hand_over = |successor| HandOver { leader, partition, partition_epoch, successor };
-            needed.extend(successors.into_iter().map(hand_over));
+            if successor != leader && is_in_sync && hands_over(leader) {
+                needed.insert(HandOver { leader, partition, partition_epoch: before.partition_epoch, successor });
+            }
+        }
+    }
+    // Without another replica in sync, an eligible one leads next. That may be one that is down now, and returns first.
+    if let Command::Heartbeat { id: leader, serves: false, .. } = *command
+        && hands_over(leader)
+    {
+        let is_alone = |led: &PartitionImage| led.isr.iter().all(|id| *id == leader || !image.is_active(*id));
+        for topic in image.topics() {
+            for (at, led) in topic.partitions.iter().enumerate().filter(|(_, it)| it.leader == leader && is_alone(it)) {
+                let partition = topic.partition_id(at);
+                let hand_over =
+                    |&successor| HandOver { leader, partition, partition_epoch: led.partition_epoch, successor };
+                needed.extend(led.eligible.iter().map(hand_over));
+            }
         }
     }
     needed

@@ -69,3 +69,24 @@ fn the_last_node_of_a_cluster_that_shuts_down_acknowledges_nothing_that_only_it_
         assert!(!cluster.try_write(leader, 1).await);
     });
 }
+
+#[test]
+fn a_broker_that_returns_first_does_not_lead_without_the_records_of_one_that_stopped_later() {
+    let plan = ClusterPlan::of_three_with_a_controller(&SimRng::new(1));
+    with_cluster_of(Scenario { cluster: Some(plan), ..scenario() }, &[("min.insync.replicas", "2")], async |cluster| {
+        cluster.write(2).await;
+        let [leader, next, last] = Order::try_from(cluster.all_in_sync().await.replicas).expect("three replicas");
+        for server in [next, last, leader] {
+            assert!(cluster.try_write(leader, 1).await);
+            cluster.hosts.all[server].stop().await;
+            cluster.hosts.all[server].stay_down();
+        }
+        cluster.start(&[next, last]);
+        cluster.hosts.pass(ms(30_000)).await;
+        cluster.start(&[leader]);
+        cluster.all_in_sync().await;
+        cluster.write(1).await;
+        cluster.check_all().await;
+        assert_eq!(cluster.records(leader).await.len(), 6);
+    });
+}
