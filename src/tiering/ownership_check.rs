@@ -95,7 +95,9 @@ impl<R: Runtime> Tiers<R> {
     /// Returns true if this broker sees another store than its cluster. The first broker may have chosen that alone, with a wrong
     /// mount, so a follower must not rely on what its leader has uploaded.
     pub async fn sees_another_store(&self) -> bool {
-        !self.is_rehearsal() && !self.proof.holds.get() && self.standing().await == Ok(Standing::Elsewhere)
+        !self.is_rehearsal()
+            && !self.proof.holds.get()
+            && matches!(self.standing().await, Ok(Standing::Elsewhere) | Err(TierError::OtherCluster(_)))
     }
 
     async fn find_standing(&self) -> Result<Standing, TierError> {
