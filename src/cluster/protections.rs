@@ -108,14 +108,13 @@ fn decode(note: &[u8]) -> Option<BTreeMap<String, String>> {
     (encode(&defaults) == text).then_some(defaults)
 }
 
-/// Compares the settings of a broker with the [note](retention_note) of those that it has applied before. Without a note, as
-/// after an upgrade, nothing shows that they are not new, and the built-in defaults take its place.
+/// Compares the settings of a broker with the [note](retention_note) of those that it has applied before. Earlier releases
+/// leave none; `coreline config check` then asks the running node.
 ///
 /// # Errors
 /// A protected topic would lose records sooner, or a corrupt note cannot tell.
 pub fn check_retention(image: &ClusterImage, config: &BrokerConfig, note: Option<&[u8]>) -> Result<(), String> {
-    let built_in = retention_note(&BrokerConfig::default());
-    let note = note.unwrap_or(built_in.as_bytes());
+    let Some(note) = note else { return Ok(()) };
     let now = defaults_of_file(config);
     if note == encode(&now).as_bytes() {
         return Ok(());
@@ -171,14 +170,14 @@ mod tests {
         let corrupt = note.replace("=1728", "=0728");
         let (note, corrupt) = (Some(note.as_bytes()), Some(corrupt.as_bytes()));
         let starts = |image: &ClusterImage| {
-            [("1", note), ("48", note), ("-1", note), ("48", corrupt), ("48", None), ("168", None)]
+            [("1", note), ("48", note), ("-1", note), ("48", corrupt), ("48", None)]
                 .map(|(hours, note)| check_retention(image, &config(hours), note).is_ok())
         };
-        assert_eq!(starts(&image), [true; 6]);
+        assert_eq!(starts(&image), [true; 5]);
         image.apply(&set(PROTECTION, "true"));
-        assert_eq!(starts(&image), [false, true, true, false, false, true]);
+        assert_eq!(starts(&image), [false, true, true, false, true]);
         image.apply(&set("retention.ms", "5000"));
-        assert_eq!(starts(&image), [true, true, true, false, true, true]);
+        assert_eq!(starts(&image), [true, true, true, false, true]);
     }
 
     #[test]

@@ -101,8 +101,6 @@ pub(super) async fn adopt<R: Runtime>(
     if controller.directory().properties().broker_epoch.is_some() {
         return Ok(!rt.read_file(&pending).await.is_err_and(|error| error.kind == IoErrorKind::NotFound));
     }
-    // A new broker has applied no other defaults, and `admit` compares its file with those of the others.
-    note_retention(rt, config).await;
     let (path, mut told) = (config.data_dir.join(FILE), String::new());
     let (image, others) = loop {
         let problem = match newest_image(rt, handle).await {

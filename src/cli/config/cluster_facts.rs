@@ -14,9 +14,9 @@ use coreline_client::{ClusterAccess, Trouble, acls, check_code, error_reason, mi
 use coreline_cluster::controller::meta_properties::MetaProperties;
 use coreline_cluster::controller::raft_log::has_log;
 use coreline_cluster::controller::required_levels::{self, Blocker, RELEASE};
-use coreline_cluster::protections::{Encryption, Protections, RETENTION_FILE, check_retention};
+use coreline_cluster::protections::{Encryption, Protections, RETENTION_FILE, check_retention, retention_note};
 use coreline_config::shared_defaults::BrokerDefaults;
-use coreline_config::{BrokerConfig, DynamicValues, Source, deletion, tiering};
+use coreline_config::{BrokerConfig, DynamicValues, Source, deletion, retention, tiering};
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
@@ -46,6 +46,8 @@ pub(super) struct ClusterFacts {
     pub(super) stored_for_node: BTreeMap<String, String>,
     /// Why the node's defaults would endanger a protected topic; `None` unless its metadata were read.
     pub(super) shortened_retention: Option<String>,
+    /// The [note](retention_note) of the defaults with which the node runs; `None` unless it was asked.
+    pub(super) running_retention: Option<String>,
     /// Each topic, and whether it is protected from deletion.
     pub(super) topics: BTreeMap<String, bool>,
     /// The names of its mirrors.
@@ -59,11 +61,12 @@ pub(super) struct ClusterFacts {
 }
 
 impl ClusterFacts {
-    /// Reads the node's own metadata. Returns `None` if it has none, or this user cannot read them.
+    /// Reads the node's own metadata. Returns `None` if it has none, or this user cannot read them. `asked` is what the running
+    /// cluster has told.
     ///
     /// # Errors
     /// Startup would refuse its `meta.properties`.
-    pub(super) fn read(config: &BrokerConfig) -> Result<Option<Self>, String> {
+    pub(super) fn read(config: &BrokerConfig, asked: Option<&Self>) -> Result<Option<Self>, String> {
         let path = config.data_dir.join(META_PROPERTIES);
         let has_metadata = names(&config.data_dir.join(METADATA)).is_ok_and(|files| has_log(&files));
         let (true, Ok(Some(file))) = (has_metadata, read_if_there(&path)) else { return Ok(None) };
@@ -79,10 +82,10 @@ impl ClusterFacts {
             Blocker::SilentVoter(_) => false,
         };
         let note = read_if_there(&config.data_dir.join(RETENTION_FILE)).ok().flatten();
+        let note = note.as_deref().or(asked.and_then(|asked| asked.running_retention.as_deref()).map(str::as_bytes));
         Ok(Some(Self {
-            shortened_retention: check_retention(&image, config, note.as_deref())
-                .err()
-                .filter(|_| config.quorum.is_broker),
+            shortened_retention: check_retention(&image, config, note).err(),
+            running_retention: None,
             id: found.cluster_id,
             // Earlier releases write the file without it.
             is_older: checksum_in_comment(&file).is_none(),
@@ -156,6 +159,11 @@ impl ClusterFacts {
             stored,
             stored_for_node: BTreeMap::new(),
             shortened_retention: None,
+            running_retention: nodes
+                .iter()
+                .zip(&told)
+                .find(|(node, _)| node.id == node_id)
+                .map(|(_, own)| own.retention.clone()),
             mirrors: mirrors.into_iter().map(|mirror| mirror.name).collect(),
             missing_levels,
             too_old,
@@ -194,6 +202,8 @@ struct Told {
     has_store: bool,
     has_key: bool,
     defaults: BrokerDefaults,
+    /// The [note](retention_note) of its file.
+    retention: String,
 }
 
 impl Told {
@@ -201,7 +211,7 @@ impl Told {
         let (id, version) = (node.id, node.call(&DescribeNodeRequest)?.version);
         let client = node.client()?;
         let defaults = BrokerDefaults::from_response(&client.call(&BrokerDefaults::request(id))?)?;
-        let described = describe(client, BROKER, &[&id.to_string()], Some(&[tiering::URL, keyring::KEY]))?;
+        let described = describe(client, BROKER, &[&id.to_string()], None)?;
         // A secret has no value.
         let has = |key: &str| {
             let mut all = described.iter().flat_map(|result| &result.configs);
@@ -211,7 +221,18 @@ impl Told {
                     && one.value.as_ref().is_none_or(|value| !value.trim().is_empty())
             })
         };
-        Ok(Self { release: release(&version), has_store: has(tiering::URL), has_key: has(keyring::KEY), defaults })
+        let of_file = described.iter().flat_map(|result| &result.configs).filter_map(|one| {
+            let counts = one.config_source == Source::StaticBroker.wire() && retention::decides(&one.name);
+            Some((one.name.to_string(), one.value.as_ref().filter(|_| counts)?.to_string()))
+        });
+        let of_file = BrokerConfig::from_settings(of_file).map_err(|_| "its retention is invalid".to_owned())?;
+        Ok(Self {
+            release: release(&version),
+            has_store: has(tiering::URL),
+            has_key: has(keyring::KEY),
+            defaults,
+            retention: retention_note(&of_file),
+        })
     }
 }
 

@@ -30,7 +30,7 @@ impl Preview {
         preview.passed(kerberos_environment::check_node(config));
         preview.passed(check_node_certificates(config, now_ms()));
         preview.passed(in_effect::inherit(config));
-        let own = preview.passed(ClusterFacts::read(config)).flatten();
+        let own = preview.passed(ClusterFacts::read(config, asked.as_ref())).flatten();
         let facts = match asked {
             Some(asked) => Some(asked.with(own)),
             None => own,

@@ -32,7 +32,6 @@ use coreline_backup::{Archive, Backup, Head, Nodes, Plan, defaults, incarnation_
 use coreline_client::in_words::printable;
 use coreline_client::now_ms;
 use coreline_cluster::controller::ClusterImage;
-use coreline_cluster::protections::{RETENTION_FILE, retention_note};
 use coreline_config::{BrokerConfig, NamedController};
 use coreline_formats::ids::BrokerId;
 use coreline_io::objects::Version;
@@ -426,8 +425,6 @@ impl Steps<'_> {
     ) -> Result<(), String> {
         let (mut files, mut properties) = plan.node_files(new, *node);
         files.extend(file_settings::inherited_file(&self.config));
-        // The restore has checked what these defaults delete.
-        files.push((RETENTION_FILE.to_owned(), retention_note(&self.config).into()));
         properties.is_one_of_several = directories.len() > 1;
         for (directory, path) in directories.iter().zip(self.paths()).skip(1) {
             directory.finish_other(node.0, &properties.cluster_id).map_err(|e| format!("{}: {e}", path.display()))?;

@@ -50,6 +50,17 @@ def test_a_file_cannot_lower_the_retention_of_a_protected_topic(node):
     assert node.wait() == 2 and error in node.output()
 
 
+@pytest.mark.settings("log.retention.hours=2000")
+def test_without_a_note_the_file_is_compared_with_the_running_node(node):
+    node.run("topic", "create", "orders", "--config", "coreline.deletion.protection=true")
+    # As after 0.5.0.
+    (node.data / "retention-defaults").unlink()
+    assert not check(node, "--bootstrap-server", node.address)["errors"]
+    node.configure("log.retention.hours=1000")
+    [error] = check(node, "--bootstrap-server", node.address)["errors"]
+    assert "log.retention.ms=7200000000" in error and "'orders' is protected" in error
+
+
 @pytest.mark.settings("log.retention.hours=48", "message.max.bytes=5000")
 def test_show_and_list_agree_on_the_values_in_effect(node):
     def values(text):
