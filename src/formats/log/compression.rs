@@ -164,7 +164,7 @@ pub struct Compressor(Sink);
 
 enum Sink {
     Plain(Vec<u8>),
-    Gzip(flate2::write::GzEncoder<Vec<u8>>),
+    Gzip(Box<flate2::write::GzEncoder<Vec<u8>>>),
     Snappy { pending: Vec<u8>, out: Vec<u8> },
     Lz4(Box<lz4::Encoder<Vec<u8>>>),
     Zstd(Box<zstd::stream::write::Encoder<'static, Vec<u8>>>),
@@ -205,7 +205,7 @@ impl Compressor {
             Compression::None => Sink::Plain(out),
             Compression::Gzip => {
                 let level = level.and_then(|n| u32::try_from(n).ok()).map(|n| flate2::Compression::new(n.min(9)));
-                Sink::Gzip(flate2::write::GzEncoder::new(out, level.unwrap_or_default()))
+                Sink::Gzip(Box::new(flate2::write::GzEncoder::new(out, level.unwrap_or_default())))
             }
             Compression::Snappy => {
                 out.extend_from_slice(XERIAL_MAGIC);
