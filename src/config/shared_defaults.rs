@@ -124,6 +124,15 @@ impl BrokerDefaults {
         values.collect()
     }
 
+    /// Returns the values of the broker's file that [decide](crate::retention::decides) which records are kept, each under the key
+    /// that takes precedence.
+    pub fn retention_of_file(&self) -> BTreeMap<String, String> {
+        let deciding = SETTINGS.iter().filter(|setting| crate::retention::decides(setting.key.name));
+        deciding
+            .filter_map(|setting| Some((setting.key.name.to_owned(), self.find(setting, OF_FILE)?.to_owned())))
+            .collect()
+    }
+
     /// Returns the canonical form of a `value` that another cluster had for `key`, if this broker should take it over: the broker has
     /// no value of its own, and the default is another one that puts no fewer records at risk.
     pub fn would_take(&self, key: &str, value: &str) -> Option<String> {

@@ -16,7 +16,7 @@ use coreline_cluster::controller::raft_log::has_log;
 use coreline_cluster::controller::required_levels::{self, Blocker, RELEASE};
 use coreline_cluster::protections::{Encryption, Protections, RETENTION_FILE, check_retention, retention_note};
 use coreline_config::shared_defaults::BrokerDefaults;
-use coreline_config::{BrokerConfig, DynamicValues, Source, deletion, retention, tiering};
+use coreline_config::{BrokerConfig, DynamicValues, Source, deletion, tiering};
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
@@ -145,6 +145,9 @@ impl ClusterFacts {
         let old = nodes.iter().zip(&told).filter(|(node, told)| node.id != node_id && told.release < release(RELEASE));
         let too_old = old.map(|(node, _)| Blocker::OldBroker(BrokerId(node.id)).to_string()).collect();
         let mirrors = mirrors::describe(&mut client, "").map_err(|why| format!("the mirrors: {why}"))?;
+        let own = nodes.iter().zip(&told).find(|(node, _)| node.id == node_id);
+        let running = own.map(|(_, own)| BrokerConfig::from_settings(own.defaults.retention_of_file()));
+        let running = running.transpose().map_err(|_| format!("broker {node_id}: its retention is invalid"))?;
         let is_encrypted = !told.is_empty() && told.iter().all(|broker| broker.has_key);
         Ok(Self {
             id: cluster.id.unwrap_or_default(),
@@ -159,11 +162,7 @@ impl ClusterFacts {
             stored,
             stored_for_node: BTreeMap::new(),
             shortened_retention: None,
-            running_retention: nodes
-                .iter()
-                .zip(&told)
-                .find(|(node, _)| node.id == node_id)
-                .map(|(_, own)| own.retention.clone()),
+            running_retention: running.as_ref().map(retention_note),
             mirrors: mirrors.into_iter().map(|mirror| mirror.name).collect(),
             missing_levels,
             too_old,
@@ -202,8 +201,6 @@ struct Told {
     has_store: bool,
     has_key: bool,
     defaults: BrokerDefaults,
-    /// The [note](retention_note) of its file.
-    retention: String,
 }
 
 impl Told {
@@ -221,18 +218,7 @@ impl Told {
                     && one.value.as_ref().is_none_or(|value| !value.trim().is_empty())
             })
         };
-        let of_file = described.iter().flat_map(|result| &result.configs).filter_map(|one| {
-            let counts = one.config_source == Source::StaticBroker.wire() && retention::decides(&one.name);
-            Some((one.name.to_string(), one.value.as_ref().filter(|_| counts)?.to_string()))
-        });
-        let of_file = BrokerConfig::from_settings(of_file).map_err(|_| "its retention is invalid".to_owned())?;
-        Ok(Self {
-            release: release(&version),
-            has_store: has(tiering::URL),
-            has_key: has(keyring::KEY),
-            defaults,
-            retention: retention_note(&of_file),
-        })
+        Ok(Self { release: release(&version), has_store: has(tiering::URL), has_key: has(keyring::KEY), defaults })
     }
 }
 
