@@ -386,6 +386,24 @@ fn records_at_offsets_that_an_unclean_election_has_reused_are_delivered() {
     });
 }
 
+/// A backlog up to the high watermark of an old checkpoint would be too low.
+#[test]
+fn the_backlog_is_unknown_while_the_high_watermark_is_behind() {
+    let plan = Some(ClusterPlan::of_three_with_a_controller(&SimRng::new(1)));
+    let settings = [("min.insync.replicas", "3")];
+    with_seeded_cluster(1, Scenario { cluster: plan, ..scenario() }, &settings, async |cluster| {
+        begin(cluster, &SETTINGS[1..2]).await;
+        cluster.write(1).await;
+        cluster.kill(&[0, 1, 2]);
+        cluster.start(&[0, 1]);
+        cluster.hosts.pass(ms(12_000)).await;
+        cluster.until("load the group", async |world| has_finished(world, 0, 0).await).await;
+        assert!(has_backlog(&cluster.world, 0, 0).await.is_err(), "the record is not counted");
+        cluster.start(&[2]);
+        cluster.until("the backlog", async |world| has_backlog(world, 0, 1).await).await;
+    });
+}
+
 /// After the crash, the high watermark is that of an old checkpoint, until all 3 replicas are back.
 #[test]
 fn a_dead_letter_waits_for_its_copy_while_the_high_watermark_is_behind() {
