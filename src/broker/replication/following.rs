@@ -24,7 +24,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::log::batch;
 use coreline_formats::protocol::replica_fetch::{
-    LACKS_PRODUCERS, Position, ReplicaFetchRequest, ReplicaFetchResponse, ReplicaNews,
+    LACKS_PRODUCERS, Position, ReplicaFetchRequest, ReplicaFetchResponse, ReplicaNews, SHUTDOWN_NOTICE,
 };
 use coreline_io::sync::Notify;
 use coreline_io::{Monotonic, Runtime};
@@ -51,6 +51,8 @@ const DISK_AGAIN: Duration = Duration::from_secs(1);
 const UNINTERRUPTED_BYTES: usize = 256 << 10;
 /// A partition takes about as long as this many bytes of records.
 const PARTITION_BYTES: usize = 4 << 10;
+/// A broker that is asked to stop is usually fenced within this time. If not, it fetches for at least 1 s more.
+const FENCED_WITHIN: Duration = Duration::from_millis(500);
 
 /// What a connection to a core of a leader is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,7 +75,7 @@ struct Fetcher {
     behind: RefCell<CatchingUp>,
     /// The same partitions as in `following` for [`Purpose::Backlog`], and otherwise empty.
     backlog: RefCell<Backlog>,
-    /// Notified when a partition joins.
+    /// Notified when a partition joins, or the leader is to get the [`SHUTDOWN_NOTICE`].
     joined: Notify,
     /// Since when the leader is expected to respond; `None` while no response is awaited.
     waits_since: Cell<Option<Monotonic>>,
@@ -178,6 +180,8 @@ pub(super) struct Follower<R: Runtime> {
     setbacks: Setbacks,
     /// The longest time between a fetch and its response, if both brokers are healthy.
     silence_max: Duration,
+    /// Each request has the [`SHUTDOWN_NOTICE`].
+    is_leaving: Cell<bool>,
 }
 
 impl<R: Runtime> Follower<R> {
@@ -203,6 +207,7 @@ impl<R: Runtime> Follower<R> {
             checked_logs: CheckedLogs::default(),
             setbacks: Setbacks::new(shard.jobs.clone()),
             silence_max,
+            is_leaving: Cell::new(false),
         })
     }
 
@@ -250,6 +255,15 @@ impl<R: Runtime> Follower<R> {
             }
             self.shard.runtime.sleep(stuck_followers::COMPARED_EVERY).await;
         }
+    }
+
+    /// Tells the leaders if this broker shuts down and no controller fences it. It then stays in sync, and may be elected when
+    /// it returns, so they must not acknowledge records that it lacks.
+    pub(super) async fn announce_shutdown(self: Rc<Self>) {
+        self.shard.shutdown.requested().await;
+        self.shard.runtime.sleep(FENCED_WITHIN).await;
+        self.is_leaving.set(true);
+        self.fetchers.borrow().values().for_each(|fetcher| fetcher.joined.notify_all());
     }
 
     /// Follows the leader of a partition, from now on in this epoch.
@@ -470,6 +484,7 @@ impl<R: Runtime> Follower<R> {
             last_epoch: end.last_epoch.0,
             log_start: self.shard.store.log(id).local_end_offsets().map_or(-1, |ends| ends.log_start.0),
         };
+        let notice = self.is_leaving.get().then_some(SHUTDOWN_NOTICE);
         let request = ReplicaFetchRequest {
             replica: self.shard.config.node_id,
             replica_epoch: self.shard.image().brokers.get(&self.shard.node_id()).map_or(-1, |broker| broker.epoch),
@@ -480,7 +495,7 @@ impl<R: Runtime> Follower<R> {
             max_bytes,
             lag_bytes_max,
             positions: positions.into_iter().map(position).collect(),
-            dropped: dropped.into_iter().map(|id| (id.topic.0, id.index.0)).collect(),
+            dropped: dropped.into_iter().map(|id| (id.topic.0, id.index.0)).chain(notice).collect(),
         };
         let within = Duration::from_millis(request.max_wait_ms.unsigned_abs().into()) + ANSWER_WITHIN;
         let answer = connection.call(version, &request, within);

@@ -68,6 +68,8 @@ pub(super) struct Leader<R: Runtime> {
     follower_watch: FollowerWatch,
     hand_overs: RefCell<hand_overs::HandOvers>,
     is_quorum_leaving: Cell<bool>,
+    /// The followers that have announced their shutdown and are not fenced, each with the epoch of its registration.
+    leaving: RefCell<BTreeSet<(BrokerId, i64)>>,
 }
 
 impl<R: Runtime> Leader<R> {
@@ -96,6 +98,7 @@ impl<R: Runtime> Leader<R> {
             follower_watch: FollowerWatch::new(thresholds),
             hand_overs: RefCell::default(),
             is_quorum_leaving: Cell::new(false),
+            leaving: RefCell::default(),
         })
     }
 

@@ -153,6 +153,7 @@ impl<R: Runtime> Replication<R> {
             spawn(shard, "sick disks", sick_disks().leave_sick_disks(Rc::clone(disks)));
         }
         spawn(shard, "reassignments", Reassignments::new(shard, &leader).watch_reassignments());
+        spawn(shard, "shutdown notice", Rc::clone(&follower).announce_shutdown());
         spawn(shard, "setbacks of followers", follower.expire_setbacks());
         spawn(shard, "log reports", LogReporter::new(shard).report_logs());
         spawn(shard, "refused truncations", truncations.report_refusals(Rc::clone(shard)));
@@ -269,6 +270,7 @@ impl<R: Runtime> Replication<R> {
             return;
         }
         self.leader.watch_quorum(&image);
+        self.leader.forget_departed(&image);
         self.throttles.borrow_mut().update(&seen, &image, self.shard.node_id(), self.shard.runtime.now().since_start());
         // The address of a leader, a rack or a setting about in-sync replicas may have changed.
         let is_same = has_same_settings

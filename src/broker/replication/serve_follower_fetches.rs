@@ -14,7 +14,7 @@ use coreline_config::tiering::SKIP_UPLOADED;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::replica_fetch::{
-    LACKS_PRODUCERS, LIGHT, ONLY_LIGHT, Position as ToldPosition, ReplicaFetchRequest, ReplicaNews,
+    LACKS_PRODUCERS, LIGHT, ONLY_LIGHT, Position as ToldPosition, ReplicaFetchRequest, ReplicaNews, SHUTDOWN_NOTICE,
 };
 use coreline_io::{Monotonic, Runtime};
 use coreline_pacing::fair_share::load_meter::LIGHT_REQUEST_BYTES;
@@ -96,7 +96,10 @@ impl<R: Runtime> Server<R> {
         }
     }
 
-    async fn answer(&self, serving: &Rc<Serving>, request: ReplicaFetchRequest) -> Served {
+    async fn answer(&self, serving: &Rc<Serving>, mut request: ReplicaFetchRequest) -> Served {
+        if request.dropped.pop_if(|last| *last == SHUTDOWN_NOTICE).is_some() {
+            self.leader.follower_leaves(serving.follower);
+        }
         let runtime = &self.shard.runtime;
         // A follower with other settings or an older version may ask for longer than its fetch proves this leadership.
         let wait_ms = request.max_wait_ms.min(self.settings.wait_ms);

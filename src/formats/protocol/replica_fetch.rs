@@ -31,6 +31,7 @@
 //! [end of that part](ReplicaNews::removed_end). It is a negative `diverged end`, which older followers ignore.
 //!
 //! A leader whose core 0 has stopped ends its responses with a [notice](ReplicaNews::stall_notice). Older followers ignore that, too.
+//! A follower that is about to exit says so by [`SHUTDOWN_NOTICE`], which older leaders ignore.
 
 use super::frame::{Request, ResponseFrame, begin_response, finish_response, insert_records};
 use super::own_api_codec::{encoded_as_fields, own_api};
@@ -51,6 +52,9 @@ pub const LIGHT: i64 = -2;
 
 /// The `max_bytes` of a request that asks only for [`LIGHT`] records.
 pub const ONLY_LIGHT: i32 = -1;
+
+/// The last entry of `dropped` if the follower shuts down, and no controller has fenced it. No partition has this id.
+pub const SHUTDOWN_NOTICE: (Uuid, i32) = (Uuid::nil(), -1);
 
 /// Asks for new records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -71,7 +71,7 @@ pub(crate) struct Replication {
     /// `replica.lag.time.max.ms`.
     pub(crate) lag_ms: u64,
     /// `replica.fetch.wait.max.ms`.
-    wait_ms: u64,
+    pub(crate) wait_ms: u64,
     /// `replica.fetch.response.max.bytes`, and `replica.fetch.max.bytes` for each partition.
     fetch_bytes: u64,
 }

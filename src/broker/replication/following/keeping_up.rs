@@ -123,11 +123,14 @@ impl<R: Runtime> Follower<R> {
             Box::pin(self.request(fetcher, connection, STREAMING, terms))
         };
         in_flight.requests.push_back(request(Wanted::All(in_flight.pace.response_bytes())));
+        let mut has_sent_notice = self.is_leaving.get();
         loop {
             let since = || fetcher.waits_since.get().unwrap_or_else(|| self.shard.runtime.now());
             fetcher.waits_since.set((!in_flight.requests.is_empty()).then(since));
             let mut joined = pin!(fetcher.joined.notified());
-            let event = poll_fn(|cx| match in_flight.poll_event(fetcher.following.borrow().has_changes(), cx) {
+            let owes_notice = self.is_leaving.get() && !has_sent_notice;
+            let has_changes = || owes_notice || fetcher.following.borrow().has_changes();
+            let event = poll_fn(|cx| match in_flight.poll_event(has_changes(), cx) {
                 Some(event) => Poll::Ready(event),
                 None => joined.as_mut().poll(cx).map(|()| Event::Joined),
             });
@@ -150,6 +153,7 @@ impl<R: Runtime> Follower<R> {
                     }
                     in_flight.pace.sent(wanted);
                     in_flight.requests.push_back(request(wanted));
+                    has_sent_notice = self.is_leaving.get();
                 }
                 Event::Joined => {}
             }

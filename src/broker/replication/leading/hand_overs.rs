@@ -1,6 +1,7 @@
 //! Prepares the planned [hand-overs](coreline_cluster::controller::hand_overs) of the partitions that this shard leads.
 
 use super::Leader;
+use crate::replication::common::is_in_sync;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::voters::Voter;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId};
@@ -21,7 +22,22 @@ impl<R: Runtime> Leader<R> {
     ///
     /// When a whole cluster shuts down, no controller is left to arrange a hand-over, and any of the replicas may return first.
     pub(crate) fn is_handing_over(&self, id: PartitionId) -> bool {
-        self.is_quorum_leaving.get() || self.shard.shutdown.is_requested() || self.hand_overs.borrow().contains_key(&id)
+        self.is_quorum_leaving.get()
+            || self.shard.shutdown.is_requested()
+            || self.hand_overs.borrow().contains_key(&id)
+            || self.leaving.borrow().iter().any(|(follower, _)| is_in_sync(&self.shard, id, *follower))
+    }
+
+    /// Notes that a follower shuts down, and that no controller has taken it out of the ISR.
+    pub(crate) fn follower_leaves(&self, follower: (BrokerId, i64)) {
+        self.leaving.borrow_mut().insert(follower);
+    }
+
+    /// Forgets the shutdowns of followers that are fenced, or have registered again.
+    pub(crate) fn forget_departed(&self, image: &ClusterImage) {
+        self.leaving
+            .borrow_mut()
+            .retain(|(id, epoch)| image.brokers.get(id).is_some_and(|broker| !broker.fenced && broker.epoch == *epoch));
     }
 
     /// Notes whether so many voters are fenced brokers that the others are no quorum.

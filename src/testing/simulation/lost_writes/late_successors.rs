@@ -1,6 +1,6 @@
 //! A leader is shut down while followers lack a record that it has acknowledged with `acks=1`.
 
-use super::Order;
+use super::{CONTROLLER, Order};
 use crate::cluster::ClusterPlan;
 use crate::nemesis::ms;
 use crate::scenario::Scenario;
@@ -89,4 +89,32 @@ fn a_broker_that_returns_first_does_not_lead_without_the_records_of_one_that_sto
         cluster.check_all().await;
         assert_eq!(cluster.records(leader).await.len(), 6);
     });
+}
+
+#[test]
+fn a_follower_that_shuts_down_after_the_controller_has_all_that_is_acknowledged() {
+    // With the longer `replica.fetch.wait.max.ms`, the follower exits before its last fetch would end.
+    for wait_ms in [500, 2000] {
+        let mut plan = ClusterPlan::of_three_with_a_controller(&SimRng::new(1));
+        plan.replication.as_mut().expect("3 replicas").wait_ms = wait_ms;
+        with_cluster_of(Scenario { cluster: Some(plan), ..scenario() }, &[], async |cluster| {
+            cluster.write(2).await;
+            let [leader, next, last] = Order::try_from(cluster.all_in_sync().await.replicas).expect("three replicas");
+            let mut acknowledged = Vec::new();
+            for server in [CONTROLLER, next, last, leader] {
+                acknowledged.push(cluster.try_write(leader, 1).await);
+                cluster.hosts.all[server].stop().await;
+                cluster.hosts.all[server].stay_down();
+            }
+            assert_eq!(acknowledged, [true, true, false, false], "{wait_ms} ms");
+            cluster.start(&[CONTROLLER, next]);
+            cluster.hosts.pass(ms(30_000)).await;
+            cluster.start(&[last, leader]);
+            cluster.all_in_sync().await;
+            cluster.write(1).await;
+            cluster.check_all().await;
+            let numbers = Vec::from_iter(cluster.records(leader).await.iter().map(|id| id.number));
+            assert!(numbers.starts_with(&[0, 1, 2, 3]), "{wait_ms} ms: {numbers:?}");
+        });
+    }
 }
