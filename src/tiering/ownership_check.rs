@@ -12,12 +12,12 @@ use crate::TierError;
 use crate::bucket::Bucket;
 use crate::host::{Fate, Identity};
 use crate::owner::{Incarnation, Owner, take_over_by};
-use crate::shard::Tiers;
+use crate::shard::{CHECK_AGAIN_AFTER, Tiers};
 use coreline_cluster::controller::object_store::restore_of;
 use coreline_cluster::controller::object_store::{CHOSEN_LOCATIONS, replaces_location};
-use coreline_io::Runtime;
 use coreline_io::objects::{ObjectError, Version};
-use std::cell::Cell;
+use coreline_io::{Monotonic, Runtime};
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 /// Each of the steps above, and a lost race for each.
@@ -80,6 +80,8 @@ pub(crate) struct Proof {
     /// The last check that got a response has passed.
     pub(crate) holds: Cell<bool>,
     owner: Cell<Option<Owner>>,
+    /// Until when the last result of [`Tiers::check_as_follower`] counts, and that result.
+    as_follower: RefCell<Option<(Monotonic, Result<(), TierError>)>>,
 }
 
 impl<R: Runtime> Tiers<R> {
@@ -92,12 +94,31 @@ impl<R: Runtime> Tiers<R> {
         Ok(standing)
     }
 
-    /// Returns true if this broker sees another store than its cluster. The first broker may have chosen that alone, with a wrong
-    /// mount, so a follower must not rely on what its leader has uploaded.
-    pub async fn sees_another_store(&self) -> bool {
-        !self.is_rehearsal()
-            && !self.proof.holds.get()
-            && matches!(self.standing().await, Ok(Standing::Elsewhere) | Err(TierError::OtherCluster(_)))
+    /// Checks that a follower may delete local records which its leader has uploaded: it must see the store that the metadata name.
+    /// The first broker may have chosen that alone, with a wrong mount. All partitions of the shard share a result for one interval.
+    ///
+    /// # Errors
+    /// This broker sees another store, or cannot tell.
+    pub async fn check_as_follower(&self) -> Result<(), TierError> {
+        if self.is_rehearsal() {
+            return Ok(());
+        }
+        let _turn = self.follower_check.acquire(1).await;
+        let known = self.proof.as_follower.borrow().clone();
+        if let Some((_, result)) = known.filter(|(until, _)| self.rt.now() < *until) {
+            return result;
+        }
+        let result = self.standing().await.and_then(|standing| match standing {
+            Standing::Owned(_) => Ok(()),
+            other => {
+                let refusal = other.refusal(self.logs.identity().incarnation, self.bucket.cluster_id());
+                Err(refusal.unwrap_or_else(unsettled))
+            }
+        });
+        let interval = self.options.interval;
+        let lasts = if result.is_ok() { interval } else { interval.min(CHECK_AGAIN_AFTER) };
+        self.proof.as_follower.replace(Some((self.rt.now().plus(lasts), result.clone())));
+        result
     }
 
     async fn find_standing(&self) -> Result<Standing, TierError> {

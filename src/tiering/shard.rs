@@ -31,7 +31,7 @@ use std::time::Duration;
 pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(500);
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// How soon a failed check of the store is repeated.
-const CHECK_AGAIN_AFTER: Duration = Duration::from_secs(5);
+pub(crate) const CHECK_AGAIN_AFTER: Duration = Duration::from_secs(5);
 /// How many manifests a shard loads for readers at the same time.
 const LOADS_MAX: usize = 32;
 /// How many partitions are added to the metrics without a pause.
@@ -212,6 +212,8 @@ pub struct Tiers<R: Runtime> {
     pub(crate) cleanup_fails: Cell<bool>,
     pub(crate) cleanup_job: Job,
     pub(crate) proof: Proof,
+    /// Held during [`Self::check_as_follower`], so that only one partition asks the store.
+    pub(crate) follower_check: Rc<Semaphore>,
     is_rehearsal: bool,
     pub(crate) jobs: Jobs,
     metered: Rc<Metered<R>>,
@@ -259,6 +261,7 @@ impl<R: Runtime> Tiers<R> {
             cleanup_fails: Cell::new(false),
             cleanup_job: jobs.track(Kind::Tiering, "cleanup").with_patience(options.timeout),
             proof: Proof::default(),
+            follower_check: Semaphore::new(1),
             is_rehearsal: production.is_some(),
             led: RefCell::default(),
             loads: Semaphore::new(LOADS_MAX),

@@ -9,7 +9,7 @@ mod keeping_up;
 
 use super::common::{FetchSettings, LeaderCore, is_in_sync_again, spawn};
 use super::full_disk_leaves_isr::WithoutRoom;
-use super::guarded_truncation::TruncationGuard;
+use super::guarded_truncation::{TruncationGuard, follow_log_start};
 use super::removed_tombstones::CheckedLogs;
 use super::stuck_followers::{self, Setbacks, next_step_here};
 use super::throttles::Throttles;
@@ -596,7 +596,8 @@ impl<R: Runtime> Follower<R> {
                 let waiting = taken.saturating_add(lag_bytes);
                 fetcher.backlog.borrow_mut().answered(id, waiting, self.part_bytes().into(), self.now());
             }
-            if taken > 0 {
+            // A follower that cannot move its log start is stuck, although it gets records.
+            if taken > 0 && !self.moving_starts.borrow().contains(&id) {
                 self.setbacks.advanced(id);
             }
             if taken > 0 && fetcher.purpose != Purpose::CatchUp {
@@ -674,14 +675,11 @@ impl<R: Runtime> Follower<R> {
         if is_behind && self.moving_starts.borrow_mut().insert(id) {
             let (this, start) = (Rc::clone(self), Offset(news.log_start));
             spawn(&self.shard, "log start of a leader", async move {
-                let store = &this.shard.store;
-                if let Some(tiers) = store.log(id).tiered_spec().and_then(|_| store.tiers())
-                    && tiers.sees_another_store().await
-                {
-                    // The check of the store reports it.
-                    this.shard.runtime.sleep(DISK_AGAIN).await;
-                } else if let Err(error) = store.log(id).follow_log_start(epoch, start).await {
+                if let Err(error) = follow_log_start(&this.shard, id, epoch, start).await {
                     tracing::debug!(partition = %id, "the log start stays: {error}");
+                    if error.code == ErrorCode::PolicyViolation {
+                        this.failed(id, &error.message, next_step_here(error.code));
+                    }
                     this.shard.runtime.sleep(DISK_AGAIN).await;
                 }
                 this.moving_starts.borrow_mut().remove(&id);
@@ -711,7 +709,7 @@ impl<R: Runtime> Follower<R> {
         } else if let Some(removed_end) = news.removed_end() {
             self.checked_logs.check(&self.shard, (id, epoch), removed_end, is_in_sync_again(&self.shard)).await
         } else if news.error_code == ErrorCode::OffsetOutOfRange.code() && news.log_start >= 0 {
-            store.log(id).follow_log_start(epoch, Offset(news.log_start)).await
+            follow_log_start(&self.shard, id, epoch, Offset(news.log_start)).await
         } else if news.error_code == ErrorCode::UnknownProducerId.code() {
             store.log(id).take_over_producers(epoch, Offset(news.log_start), news.records).await
         } else {

@@ -1,11 +1,14 @@
 //! Truncates the log of a follower for its leader, but not below the high watermark unless an unclean election allows it.
 //! [`coreline_cluster::replication::truncation`] decides. The active controller is told of refusals, and elects again.
+//!
+//! It also moves the log start for the leader, but gives up no record of a tiered topic unless it sees the cluster's object store.
 
 use crate::Shard;
 use coreline_cluster::controller::commands::RefusedTruncation;
 use coreline_cluster::controller::partition_names::in_words;
 use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_cluster::replication::truncation::{LeaderLog, Relief, Verdict};
+use coreline_config::tiering::is_enabled;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::protocol::replica_fetch::ReplicaNews;
@@ -27,6 +30,38 @@ const REWIND_POLL: Duration = Duration::from_millis(100);
 const SET_ASIDE_AGAIN: Duration = Duration::from_secs(5);
 /// The shortest time between two warnings that the controller does not decide.
 const WARN_AGAIN: Duration = Duration::from_secs(60);
+
+/// Fails if this follower has records before `start` that it must keep although its leader has deleted them. The leader of a tiered
+/// partition has only moved them to the object store, which may be a wrong one.
+async fn check_dispensable<R: Runtime>(shard: &Shard<R>, id: PartitionId, start: Offset) -> Result<(), ReadError> {
+    // The metadata tell it also while a move hides the log.
+    let is_tiered =
+        shard.controller.look(|image| image.topic_by_id(id.topic).is_some_and(|topic| is_enabled(&topic.configs)));
+    let ends = shard.store.log(id).local_end_offsets();
+    if !is_tiered || ends.is_some_and(|ends| ends.log_start >= start.min(ends.log_end)) {
+        return Ok(());
+    }
+    let checked = match shard.store.tiers() {
+        Some(tiers) => Box::pin(tiers.check_as_follower()).await.map_err(|error| error.to_string()),
+        None => Err("set coreline.remote.storage.url as on the other brokers".to_owned()),
+    };
+    checked.map_err(|why| {
+        let message =
+            format!("this replica keeps the records that its leader has uploaded, until it sees that store: {why}");
+        ReadError::new(ErrorCode::PolicyViolation, message)
+    })
+}
+
+/// Moves the start of a follower's log to that of its leader, if that is allowed. Followers must not call the store for this.
+pub(super) async fn follow_log_start<R: Runtime>(
+    shard: &Shard<R>,
+    id: PartitionId,
+    leader_epoch: LeaderEpoch,
+    start: Offset,
+) -> Result<(), ReadError> {
+    check_dispensable(shard, id, start).await?;
+    shard.store.log(id).follow_log_start(leader_epoch, start).await
+}
 
 /// What a shard keeps to guard its truncations.
 pub(super) struct TruncationGuard {
@@ -91,6 +126,10 @@ impl TruncationGuard {
                 Ok(())
             }
             Verdict::Truncate => {
+                if plan.to < leader.log_start.min(plan.high_watermark) {
+                    // These committed records may go only because the leader's log begins after them.
+                    check_dispensable(shard, id, leader.log_start).await?;
+                }
                 if !store.log(id).disk_is_full() {
                     match store.log(id).truncate_to(leader_epoch, diverged).await {
                         // A disk can lack the space for a truncation although no append has found it full.
@@ -100,8 +139,11 @@ impl TruncationGuard {
                 }
                 let mut diverged = diverged;
                 match plan.relief(leader, may_lead) {
-                    Relief::FollowLogStart(start) => store.log(id).follow_log_start(leader_epoch, start).await?,
-                    Relief::DropLog => diverged.end = Offset(plan.log_start.0 - 1),
+                    Relief::FollowLogStart(start) => follow_log_start(shard, id, leader_epoch, start).await?,
+                    Relief::DropLog => {
+                        check_dispensable(shard, id, leader.log_start).await?;
+                        diverged.end = Offset(plan.log_start.0 - 1);
+                    }
                 }
                 store.log(id).truncate_to(leader_epoch, diverged).await.map(drop)
             }
@@ -111,7 +153,7 @@ impl TruncationGuard {
                 drop(turn);
                 if truncated.as_ref().is_err_and(|error| error.code == ErrorCode::KafkaStorageError) {
                     // What the leader has deleted may make the space for the copy.
-                    let followed = store.log(id).follow_log_start(leader_epoch, leader.log_start.min(from)).await;
+                    let followed = follow_log_start(shard, id, leader_epoch, leader.log_start.min(from)).await;
                     shard.runtime.sleep(SET_ASIDE_AGAIN).await;
                     followed?;
                 }

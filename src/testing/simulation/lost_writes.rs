@@ -7,6 +7,7 @@ mod late_successors;
 mod removed_tombstones;
 mod replaced_leader;
 mod stuck_replicas;
+mod tiered_replicas;
 
 use crate::client::Connection;
 use crate::cluster::ClusterPlan;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::Origin;
-use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, Version};
+use coreline_io::objects::{Condition, ObjectError, ObjectFaults, ObjectStore, Response, Version};
 
 const RESTORED: u64 = (1 << 32) + 1;
 
@@ -240,12 +240,28 @@ fn a_broker_without_the_mount_neither_writes_nor_hides_anything() {
         assert!(matches!(unmounted.read_all(), Err(TierError::Blocked { .. })));
         assert_eq!((unmounted.keys(), single.broker.start()), (before, 32));
         assert!(unmounted.problems().contains("mount the store"), "{}", unmounted.problems());
-        assert!(single.world.block_on(unmounted.tiers.sees_another_store()));
+        assert!(matches!(single.world.block_on(unmounted.tiers.check_as_follower()), Err(TierError::Blocked { .. })));
     }
     let mounted = single.restart();
-    assert!(!single.world.block_on(mounted.tiers.sees_another_store()));
+    assert_eq!(single.world.block_on(mounted.tiers.check_as_follower()), Ok(()));
     mounted.clean_up_for(5);
     assert_eq!(mounted.read_all(), Ok((0, single.broker.between(0, 48))));
+}
+
+#[test]
+fn the_followers_of_a_shard_ask_the_store_once_in_an_interval_and_an_outage_proves_nothing() {
+    let follower = Single::new(1, 0..16, small_options()).restart();
+    let (tiers, requests) = (&follower.tiers, || follower.bucket.borrow().requests);
+    for refused in [100, 0, 100] {
+        follower.store.faults.set(ObjectFaults { refused, delay: SECOND / 10, ..ObjectFaults::default() });
+        let before = requests();
+        follower.world.block_on(async {
+            let results = futures_util::future::join_all((0..10).map(|_| tiers.check_as_follower())).await;
+            assert!(results.iter().all(|result| result.is_ok() == (refused == 0)), "{results:?}");
+            tiers.rt.sleep(2 * SECOND).await;
+        });
+        assert!((1..=2).contains(&(requests() - before)), "{} requests", requests() - before);
+    }
 }
 
 #[test]
