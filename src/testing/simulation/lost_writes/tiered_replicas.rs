@@ -4,16 +4,21 @@ use super::{Order, leave};
 use crate::client::Connection;
 use crate::cluster::ClusterPlan;
 use crate::features::with_object_store;
+use crate::groups::text;
 use crate::nemesis::ms;
+use crate::producer::REQUEST_TIMEOUT;
 use crate::replicas::{self, EARLIEST_LOCAL, TOOL};
 use crate::scenario::Scenario;
-use crate::small_cluster::{Cluster, lost, scenario, with_cluster_of};
+use crate::small_cluster::{Cluster, TOPIC, lost, scenario, with_cluster_of};
 use crate::stuck_jobs::reports;
 use crate::topics::ServerNumber;
 use crate::world::World;
+use coreline_formats::error_code::ErrorCode;
 use coreline_io::objects::ObjectFaults;
 use coreline_io::sim::SimRng;
 use coreline_jobs::PATIENCE;
+use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use kafka_protocol::messages::{DeleteRecordsRequest, TopicName};
 
 fn with_tiered_topic(local_retention_ms: &str, test: impl AsyncFnOnce(&mut Cluster, Order)) {
     let plan = ClusterPlan::of_three_with_a_controller(&SimRng::new(1));
@@ -92,5 +97,36 @@ fn an_empty_follower_needs_no_store_to_get_in_sync() {
         cluster.start(&[last]);
         begins_at(cluster, last, 3).await;
         cluster.all_in_sync().await;
+    });
+}
+
+/// Asks a broker once to delete all records. Returns the new log start offset.
+async fn delete_all(world: &World, leader: ServerNumber) -> Result<i64, Option<ErrorCode>> {
+    let wanted = DeleteRecordsPartition::default().with_partition_index(0).with_offset(-1);
+    let topic = DeleteRecordsTopic::default().with_name(TopicName(text(TOPIC))).with_partitions(vec![wanted]);
+    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(1000);
+    let connection = Connection::open_to(world, "admin", leader).await.map_err(|_| None::<ErrorCode>)?;
+    let answer = connection.call(2, &request, REQUEST_TIMEOUT).await.map_err(|_| None::<ErrorCode>)?;
+    let found = &answer.topics[0].partitions[0];
+    if found.error_code == 0 { Ok(found.low_watermark) } else { Err(ErrorCode::from_code(found.error_code)) }
+}
+
+#[test]
+fn a_new_leader_deletes_all_records_only_once_it_knows_the_high_watermark() {
+    with_tiered_topic("3600000", async |cluster, [leader, next, last]| {
+        cluster.write(3).await;
+        // The next leader gets one more record, and cannot learn whether that is committed.
+        cluster.cut(leader, last);
+        cluster.cut(next, last);
+        assert!(cluster.try_write(leader, 1).await);
+        cluster.hosts.pass(ms(100)).await;
+        cluster.kill(&[leader]);
+        assert_eq!(cluster.next_leader(leader).await, next);
+        let unknown = Err(Some(ErrorCode::OffsetNotAvailable));
+        assert_eq!(cluster.latest(next).await, unknown);
+        assert_eq!(delete_all(&cluster.world, next).await, unknown);
+        cluster.heal(next, last);
+        let delete = async |world: &World| delete_all(world, next).await.map_err(|code| format!("{code:?}"));
+        assert_eq!(cluster.until("delete all records", delete).await, 4);
     });
 }
