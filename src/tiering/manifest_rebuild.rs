@@ -9,6 +9,10 @@
 //! ```
 //! The [saved log start offset](crate::saved_start) is applied at its place in that order, so deleted records stay deleted.
 //! The offsets between it and the local log that no object has are [lost](crate::lost_offsets).
+//!
+//! An object does not name the incarnation that has uploaded it. Only its leader epochs tell that, as long as nothing but restores
+//! has raised them much. A recovery of the quorum does so, too, and so may a mirror. If the store has also gone back and forth
+//! between incarnations, the rebuild is refused.
 
 use crate::TierError;
 use crate::encoding::Malformed;
@@ -18,11 +22,12 @@ use crate::object_format::{ObjectBuilder, select, split_object};
 use crate::ownership_check::Standing;
 use crate::shard::{Led, Tiers};
 use bytes::Bytes;
+use coreline_cluster::controller::object_store::restore_of;
 use coreline_formats::ids::{LEADER_EPOCHS_OF_RESTORE, LeaderEpoch, Offset};
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_formats::log::retention::LocalFacts;
 use coreline_io::Runtime;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The entry and the leader epochs of an object; `None` if it is incomplete or corrupt.
@@ -37,12 +42,12 @@ fn without_given_back(
     objects: Vec<(Entry, LeaderEpochs)>,
     me: LeaderEpoch,
 ) -> (Vec<(Entry, LeaderEpochs)>, Vec<Entry>) {
-    let restore_of = |epochs: &LeaderEpochs| epochs.latest().map(|epoch| epoch.0 / LEADER_EPOCHS_OF_RESTORE);
+    let restore_in = |epochs: &LeaderEpochs| epochs.latest().map(|epoch| epoch.0 / LEADER_EPOCHS_OF_RESTORE);
     let own = me.0 / LEADER_EPOCHS_OF_RESTORE;
-    let first_own = objects.iter().position(|(_, epochs)| restore_of(epochs) == Some(own)).unwrap_or(objects.len());
+    let first_own = objects.iter().position(|(_, epochs)| restore_in(epochs) == Some(own)).unwrap_or(objects.len());
     let (mut kept, mut given_back, mut earliest) = (Vec::new(), Vec::new(), own);
     for (at, (entry, epochs)) in objects.into_iter().enumerate().rev() {
-        let restore = restore_of(&epochs).unwrap_or(earliest);
+        let restore = restore_in(&epochs).unwrap_or(earliest);
         if restore > earliest || at > first_own && restore != own {
             given_back.push(entry);
         } else {
@@ -65,11 +70,10 @@ impl<R: Runtime> Tiers<R> {
     ) -> Result<(), TierError> {
         let (mut objects, mut unreadable) = (Vec::new(), Vec::new());
         let is_missing = view.version.is_none();
-        let manifest = &mut view.manifest;
         let (turn_ends, known) = (self.rt.now().plus(TURN), led.summaries.borrow().len());
         for subfolder in self.bucket.subfolders(led.id).await?.into_iter().filter(|n| *n >= subfolder_of(from)) {
             for name in self.bucket.names(led.id, subfolder).await?.into_iter().filter(|name| name.sequence >= from) {
-                manifest.sequence = manifest.sequence.max(name.sequence);
+                view.manifest.sequence = view.manifest.sequence.max(name.sequence);
                 if !name.is_page {
                     let has_advanced = led.summaries.borrow().len() > known;
                     if has_advanced && self.rt.now() >= turn_ends && !led.summaries.borrow().contains_key(&name) {
@@ -95,7 +99,9 @@ impl<R: Runtime> Tiers<R> {
         if !later.is_empty() && !has_later_restore && view.superseded.is_none() {
             return Err(TierError::NotLeader);
         }
-        let (own, given_back) = without_given_back(own, led.term.epoch);
+        let sorts = !own.is_empty() && Box::pin(self.sorts_by_epochs(led, view, from)).await?;
+        let (own, given_back) = if sorts { without_given_back(own, led.term.epoch) } else { (own, Vec::new()) };
+        let manifest = &mut view.manifest;
         // What cannot be used is not deleted for that.
         let newest_ms = self.rt.wall_ms();
         let stub = |name: Name| Entry { name, end: name.base.saturating_add(1), newest_ms, ..Entry::default() };
@@ -146,6 +152,46 @@ impl<R: Runtime> Tiers<R> {
         let in_log: BTreeSet<_> = manifest.entries.iter().map(|entry| (entry.name, entry.end)).collect();
         manifest.set_aside.retain(|entry| !in_log.contains(&(entry.name, entry.end)));
         Ok(())
+    }
+
+    /// Returns true if leader epochs tell which incarnation has uploaded an object, and false if they do not, but the objects from
+    /// the sequence number `from` on all belong to the past of this one.
+    ///
+    /// # Errors
+    /// [`TierError::Blocked`] if neither holds.
+    async fn sorts_by_epochs(&self, led: &Led, view: &View, from: u64) -> Result<bool, TierError> {
+        let me = self.logs.identity().incarnation.restore;
+        let last_restore = self.bucket.owner().await?.map_or(me, |(owner, _)| owner.last_restore.max(me));
+        // The manifest with which each incarnation has last lost the partition.
+        let mut last = BTreeMap::new();
+        for restore in 0..=last_restore {
+            last.extend(self.bucket.saved_manifest(led.id, restore).await?.map(|(saved, _)| (restore, saved)));
+        }
+        last.extend(view.superseded.clone().map(|other| (restore_of(other.metadata_index), other)));
+        let fits = |restore: u32, epoch: LeaderEpoch| epoch.0 / LEADER_EPOCHS_OF_RESTORE <= restore.cast_signed();
+        if fits(me, led.term.epoch) && last.iter().all(|(restore, manifest)| fits(*restore, manifest.leader_epoch)) {
+            return Ok(true);
+        }
+        let sequences = || last.values().map(|manifest| manifest.sequence);
+        let was_never_given_back =
+            me == last_restore && last.keys().all(|restore| *restore < me) && sequences().is_sorted();
+        let is_after_others =
+            view.version.is_some() && view.superseded.is_none() && sequences().all(|sequence| sequence < from);
+        if was_never_given_back || is_after_others {
+            return Ok(false);
+        }
+        Err(TierError::Blocked {
+            cause:
+                "the manifest cannot be rebuilt: several incarnations have had the object store in turn, and a quorum \
+                    recovery or a mirror has raised the leader epochs that tell their objects apart"
+                    .to_owned(),
+            next_step: format!(
+                "put the newest copy of {} back. Only to continue without the uploaded records, move the folder {} out of \
+                 the store",
+                self.bucket.key(led.id, "manifest"),
+                self.bucket.folder_of(led.id)
+            ),
+        })
     }
 
     /// Downloads an object, unless an earlier attempt has.

@@ -178,6 +178,56 @@ fn a_rebuild_takes_no_record_of_an_incarnation_that_had_the_store_in_between() {
     assert_eq!(leader.read_all(), Ok((0, leader.broker.between(0, 48))));
 }
 
+/// Raises the leader epoch as two recoveries of the quorum do, and removes the manifest. Returns the next leader.
+fn recover_twice_and_lose_the_manifest(single: &Single) -> Single {
+    let view = single.broker.view.get();
+    single.broker.view.set(View { index: view.index + (2 << 20), epoch: view.epoch + (2 << 16), ..view });
+    single.bucket.borrow_mut().objects.retain(|key, _| !key.ends_with("/manifest"));
+    let leader = single.restart();
+    leader.clean_up_for(5);
+    leader
+}
+
+#[test]
+fn a_rebuild_is_refused_if_recoveries_of_the_quorum_hide_which_incarnation_has_uploaded_what() {
+    for has_copy in [true, false] {
+        let production = Single::new(1, 0..16, small_options());
+        let restored = restore(&production);
+        for owner in [&restored, &production] {
+            take_over(owner);
+            (0..8).for_each(|time| owner.broker.append(time));
+            owner.restart().clean_up_for(5);
+        }
+        let (key, objects) = (production.tiers.bucket.key(partition(0), "manifest"), production.data_keys());
+        let copy = production.bucket.borrow().objects[&key].clone();
+        let leader = recover_twice_and_lose_the_manifest(&production);
+        assert!(matches!(leader.read_all(), Err(TierError::Blocked { .. })), "{:?}", leader.read_all());
+        assert!(leader.problems().contains(&key) && has_all(&leader, &objects), "{}", leader.problems());
+        if has_copy {
+            leader.bucket.borrow_mut().objects.insert(key, copy);
+        } else {
+            let folder = leader.tiers.bucket.folder_of(partition(0));
+            leader.bucket.borrow_mut().objects.retain(|key, _| !key.starts_with(&folder));
+        }
+        leader.clean_up_for(5);
+        let start = if has_copy { 0 } else { 48 };
+        assert_eq!(leader.read_all(), Ok((start, leader.broker.between(start, 48))));
+        assert_eq!(leader.problems(), "");
+    }
+}
+
+#[test]
+fn recoveries_of_the_quorum_do_not_prevent_a_rebuild_if_the_store_was_never_given_back() {
+    for is_restored in [false, true] {
+        let first = Single::new(1, 0..16, small_options());
+        let cluster = if is_restored { restore(&first) } else { first };
+        (0..8).for_each(|time| cluster.broker.append(time));
+        cluster.clean_up_for(5);
+        let leader = recover_twice_and_lose_the_manifest(&cluster);
+        assert_eq!(leader.read_all(), Ok((0, leader.broker.between(0, leader.broker.end()))));
+    }
+}
+
 #[test]
 fn records_that_a_restore_brings_back_from_chunks_are_not_listed_as_set_aside() {
     // The chunks have the offsets 16 to 21. With an earlier epoch, an unclean election has replaced them since.
