@@ -18,7 +18,7 @@ pub(crate) struct SavedStart {
     pub(crate) sequence: u64,
     /// The records before this offset were deleted from the objects with lower sequence numbers.
     pub(crate) offset: i64,
-    /// False if another incarnation or generation has saved it. A restore may have brought the records back on purpose.
+    /// False if another incarnation or an earlier generation has saved it. A restore may have brought the records back on purpose.
     pub(crate) is_own: bool,
 }
 
@@ -37,8 +37,9 @@ impl<R: Runtime> Tiers<R> {
     /// Reads the last log start offset that was saved. There is none while the log begins at offset 0.
     pub(crate) async fn saved_start(&self, led: &Led) -> Result<Option<SavedStart>, TierError> {
         let Some((saved, _)) = self.bucket.read_manifest(led.id, START).await? else { return Ok(None) };
+        // Its generation is a later one if the metadata were recovered from an older state. The records are still in use then.
         let is_own = restore_of(saved.metadata_index) == self.logs.identity().incarnation.restore
-            && saved.generation == led.term.generation;
+            && saved.generation >= led.term.generation;
         Ok(Some(SavedStart { sequence: saved.sequence, offset: saved.start, is_own }))
     }
 }

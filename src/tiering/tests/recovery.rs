@@ -107,6 +107,21 @@ fn a_rebuilt_manifest_does_not_bring_deleted_records_back() {
     }
 }
 
+#[test]
+fn deleted_records_stay_deleted_in_a_rebuild_after_the_metadata_have_lost_a_generation() {
+    let (store, broker) = (Single::new(0, [], small_options()), Broker::new(1, 4, -1));
+    broker.view.set(View { generation: 1, ..broker.view.get() });
+    (0..16).for_each(|time| broker.append(time));
+    let first = store.join(&broker);
+    first.clean_up_for(5);
+    first.world.block_on(first.tiers.delete_records(partition(0), 12)).expect("deleted");
+    first.bucket.borrow_mut().objects.remove(&manifest_key(&first));
+    broker.view.set(View { index: 1 << 20, epoch: 1 << 16, generation: 0, ..broker.view.get() });
+    let leader = first.restart();
+    leader.clean_up_for(10);
+    assert_eq!(leader.read_all(), Ok((12, broker.between(12, 32))));
+}
+
 /// Removes the manifest and the objects that begin within `offsets`. Returns a new leader, and those objects.
 fn lose_objects(single: &Single, offsets: &Range<i64>) -> (Single, Vec<(String, Bytes)>) {
     let is_lost = |key: &String| offsets.clone().any(|base| key.contains(&format!("/{base:020}-")));
