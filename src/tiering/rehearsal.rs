@@ -27,15 +27,11 @@ use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, Versio
 use std::ops::Range;
 use std::rc::Rc;
 
+pub use coreline_cluster::controller::object_store::production_of;
+
 const READS_ONLY: &str = "this cluster is a rehearsal, which only reads the object store";
 /// A partition is reported once it keeps the size of this many objects beyond its local retention: 1 GiB.
 pub(crate) const OVERDUE_OBJECTS_MAX: u64 = 128;
-
-/// Returns the id of production, if `cluster_id` is that of a rehearsal.
-pub fn production_of(cluster_id: &str) -> Option<&str> {
-    let (number, production) = cluster_id.strip_prefix("rehearsal-")?.split_once("-of-")?;
-    (number.len() == 8 && number.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(production)
-}
 
 /// The topic setting with the log start offset that a tiered partition has in the backup. Clients do not see it.
 fn start_setting(id: PartitionId) -> String {

@@ -26,6 +26,12 @@ pub const fn restore_of(metadata_index: u64) -> u32 {
     (metadata_index >> 32) as u32
 }
 
+/// Returns the id of production, if `cluster_id` is that of a rehearsal: a restored cluster that only reads production's store.
+pub fn production_of(cluster_id: &str) -> Option<&str> {
+    let (number, production) = cluster_id.strip_prefix("rehearsal-")?.split_once("-of-")?;
+    (number.len() == 8 && number.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(production)
+}
+
 /// See the [module](self).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObjectStoreImage {
