@@ -60,29 +60,31 @@ impl<R: Runtime> PartitionFiles<R> {
         dir: PartitionPath,
         pick: PickFiles,
     ) -> Result<IoResult<DirContents>, StoreError> {
-        let (sender, receiver) = oneshot();
-        self.shared_io.dirs.push(dir.0, sender);
-        if self.shared_io.dirs.may_serve(DIR_READERS) {
-            let this = self.clone();
-            drop(self.rt.spawn(TaskGroup::Requests, "read directories", async move {
-                while let Some((dirs, senders)) = this.shared_io.dirs.next_group(DIRS_AT_A_TIME) {
-                    let found = this.rt.read_dirs(dirs, pick).await;
-                    senders.into_iter().zip(found).for_each(|(sender, found)| sender.send(found));
-                }
-            }));
-        }
-        receiver.await.ok_or(StoreError::Stopped)
+        let read = async move |this: &Self, dirs: Vec<PathBuf>| this.rt.read_dirs(dirs, pick).await;
+        self.read_together("read directories", |this| &this.shared_io.dirs, dir, read).await
     }
 
     /// Returns the length of a file, without opening it.
     pub(crate) async fn len_together(self: &Rc<Self>, file: PartitionPath) -> Result<IoResult<u64>, StoreError> {
+        let read = async |this: &Self, files: Vec<PathBuf>| this.rt.file_lens(files).await;
+        self.read_together("read lengths of files", |this| &this.shared_io.lens, file, read).await
+    }
+
+    /// Adds `path` to a queue, and returns its result. `read` returns the results of a group of paths, in their order.
+    async fn read_together<T: 'static>(
+        self: &Rc<Self>,
+        task_name: &'static str,
+        queue: fn(&Self) -> &RequestQueue<PathBuf, T>,
+        path: PartitionPath,
+        read: impl AsyncFn(&Self, Vec<PathBuf>) -> Vec<T> + 'static,
+    ) -> Result<T, StoreError> {
         let (sender, receiver) = oneshot();
-        self.shared_io.lens.push(file.0, sender);
-        if self.shared_io.lens.may_serve(DIR_READERS) {
+        queue(self).push(path.0, sender);
+        if queue(self).may_serve(DIR_READERS) {
             let this = self.clone();
-            drop(self.rt.spawn(TaskGroup::Requests, "read lengths of files", async move {
-                while let Some((files, senders)) = this.shared_io.lens.next_group(DIRS_AT_A_TIME) {
-                    let found = this.rt.file_lens(files).await;
+            drop(self.rt.spawn(TaskGroup::Requests, task_name, async move {
+                while let Some((paths, senders)) = queue(&this).next_group(DIRS_AT_A_TIME) {
+                    let found = read(&this, paths).await;
                     senders.into_iter().zip(found).for_each(|(sender, found)| sender.send(found));
                 }
             }));

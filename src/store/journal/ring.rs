@@ -145,6 +145,12 @@ pub(super) struct State<F> {
 }
 
 impl<F> State<F> {
+    /// Takes the number of a file that does not exist yet.
+    fn new_file(&mut self) -> usize {
+        self.next_file += 1;
+        self.next_file - 1
+    }
+
     /// Takes over the ring that recovery found. The first frame begins a new lap.
     pub(crate) fn new(ring: Ring) -> Self {
         let Ring { laps, free, last, frames } = ring;
@@ -246,8 +252,7 @@ impl<R: Runtime> Journal<R> {
             let mut state = self.state.borrow_mut();
             // An erasure has ended the lap because it needs the file at rest, so even the only one is not reused at once.
             if current.must_end.get() && state.free == [ended] && state.laps.is_empty() {
-                let new = state.next_file;
-                state.next_file += 1;
+                let new = state.new_file();
                 state.free.push_front(new);
             }
         }
@@ -317,18 +322,14 @@ impl<R: Runtime> Journal<R> {
         if state.begun && state.laps.len() >= self.options.journal_files && !may_grow {
             return None;
         }
-        let index = state.next_file;
-        state.next_file += 1;
-        Some(index)
+        Some(state.new_file())
     }
 
     /// Returns the number of a new file if the ring lacks one. No lap begins in it before [`Self::add_free_file`].
     pub(super) fn take_missing_file(&self) -> Option<usize> {
         let mut state = self.state.borrow_mut();
         // Numbers are not reused, so only a ring that has never been complete lacks files.
-        let index = Some(state.next_file).filter(|index| *index < self.options.journal_files)?;
-        state.next_file += 1;
-        Some(index)
+        (state.next_file < self.options.journal_files).then(|| state.new_file())
     }
 
     /// Adds a file that has never had a lap.
