@@ -26,6 +26,8 @@ pub(crate) struct Files {
     /// After a load that used the partition's state, the newest segment may have the batches below this offset, although
     /// they count as not flushed.
     unseen_end: i64,
+    /// True if the file of the known gaps was seen or written since the load. It stays as long as the directory.
+    has_gaps_file: bool,
 }
 
 impl Files {
@@ -52,6 +54,15 @@ impl Files {
 
     pub(crate) fn has_directory(&self) -> bool {
         self.directory != Directory::Missing
+    }
+
+    pub(crate) fn has_gaps_file(&self) -> bool {
+        self.has_gaps_file
+    }
+
+    /// Notes that the file of the known gaps exists.
+    pub(crate) fn gaps_file_exists(&mut self) {
+        self.has_gaps_file = true;
     }
 
     /// Returns true if names in the directory may not be durable.

@@ -99,18 +99,21 @@ impl<R: Runtime> SegmentWriter<R> {
     async fn forbid_gaps(&self, partition: &Partition, base: i64) -> IoResult<()> {
         let bases = partition.with(|log| {
             let has_file = log.segments.at(base).is_some_and(|segment| segment.is_on_disk());
-            has_file.then(|| Vec::from_iter(log.segments.iter().map(|segment| segment.base).filter(|at| *at <= base)))
+            let is_due = has_file && !log.files.has_gaps_file();
+            is_due.then(|| Vec::from_iter(log.segments.iter().map(|segment| segment.base).filter(|at| *at <= base)))
         });
         let Some(bases) = bases.flatten().filter(|_| !partition.is_kept_aside()) else { return Ok(()) };
-        let found = self.files.modified_ms(&self.files.dir(partition).join(GAPS_FILE)).await;
-        if !found.is_err_and(|error| error.kind == IoErrorKind::NotFound) {
-            return Ok(());
+        // If it is unknown whether the file exists, or there is no space for it, the next roll tries again.
+        match self.files.modified_ms(&self.files.dir(partition).join(GAPS_FILE)).await {
+            Ok(_) => {}
+            Err(error) if error.kind != IoErrorKind::NotFound => return Ok(()),
+            Err(_) => match self.files.side_files(partition).record_gaps(bases, Vec::new()).await {
+                Err(error) if error.kind == IoErrorKind::StorageFull => return Ok(()),
+                recorded => recorded?,
+            },
         }
-        match self.files.side_files(partition).record_gaps(bases, Vec::new()).await {
-            // The next roll tries again.
-            Err(error) if error.kind == IoErrorKind::StorageFull => Ok(()),
-            recorded => recorded,
-        }
+        partition.with(|log| log.files.gaps_file_exists());
+        Ok(())
     }
 
     /// Syncs the segment at `base`, truncates its padding, and completes its indexes. Invalidates the state checkpoint first.

@@ -196,6 +196,22 @@ fn a_segment_that_is_cut_after_its_last_index_entry_is_no_gap_unless_an_earlier_
 }
 
 #[test]
+fn only_the_first_roll_after_a_load_looks_for_the_file_of_the_gaps() {
+    let (world, node) = filled(0);
+    let before = segments(&node).len();
+    with_store(&world, &node, async |store| {
+        store.log(id(0)).load_local_offsets().await.expect("loads");
+        node.disk_faults(|f| f.slow(DiskOp::Meta, GAPS_FILE, Duration::ZERO));
+        for number in RECORDS..2 * RECORDS {
+            store.append(id(0), batch_of(&[number], 4_000), LOCAL).await.expect("acked");
+        }
+        store.shutdown().await.expect("closes");
+    });
+    assert!(segments(&node).len() >= before + 2);
+    assert_eq!(node.disk_faults(|f| f.hits()), 1);
+}
+
+#[test]
 fn a_corrupt_log_start_deletes_nothing() {
     let (world, node) = filled(10);
     let file = path("log-start-offset-checkpoint");
