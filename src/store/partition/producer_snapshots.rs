@@ -15,6 +15,10 @@ const KEPT_MAX: usize = 32;
 /// Record bytes after which a snapshot is due. This bounds what a load after a crash has to scan.
 const INTERVAL_BYTES: u64 = 64 << 20;
 /// While this many snapshots wait to be written, or this many bytes of them, the active segment grows beyond its limits.
+///
+/// A limit of 1 would be too low. Each roll needs its own snapshot, which keeps the producers when the segments before it are deleted
+/// or the log is truncated, and a snapshot waits until a flush has synced those segments. So a log could roll only once for each
+/// flush, and any burst would exceed `segment.bytes` or `segment.ms`, also on an idle disk. The limit in bytes bounds the memory.
 const PENDING_MAX: usize = 32;
 const PENDING_BYTES_MAX: usize = 4 << 20;
 
