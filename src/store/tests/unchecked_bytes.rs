@@ -1,6 +1,6 @@
 //! Tests that wrong bytes from a disk or a client are not served, acknowledged or used to delete.
 
-use super::compaction::{of_one_key, ten_batches_a_segment};
+use super::compaction::{of_one_key, survivors, ten_batches_a_segment};
 use super::harness::*;
 use crate::*;
 use bytes::BytesMut;
@@ -8,7 +8,9 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::batch::{self, BatchBuilder, Compression};
 use coreline_formats::log::compaction::CleanerCheckpoint;
-use coreline_formats::log::known_gaps::GAPS_FILE;
+use coreline_formats::log::known_gaps::{GAPS_FILE, KnownGaps};
+use coreline_formats::log::log_config::{LogConfig, Ratio};
+use coreline_formats::log::synthetic_batches::fillers;
 use coreline_formats::log::{log_start, rewrite_number};
 use coreline_io::sim::{DiskOp, SimNode, SimWorld};
 use coreline_io::{BLOCK, Clock, Disk, File, OpenOptions};
@@ -177,7 +179,86 @@ fn the_holes_of_an_import_or_a_restore_stay_readable() {
             assert!(node.remove_path(path(GAPS_FILE)));
         }
         assert_hole_is_skipped(&world, &node, base_of(&all[1])..base_of(&all[2]));
+        // An earlier release has loaded the log, so only its list has the hole.
+        assert!(node.remove_path(path(GAPS_FILE)));
+        assert_hole_is_skipped(&world, &node, base_of(&all[1])..base_of(&all[2]));
     }
+}
+
+/// Starts the node, reads from each offset on, and expects the records at `offsets`. It does so with the files of this release and with
+/// those of 0.5.0, which writes no [`GAPS_FILE`]; and each with and without the lists of segments, which a crash may precede.
+pub(super) fn assert_holes_stay_readable(world: &SimWorld, node: &SimNode, config: &LogConfig, offsets: &[i64]) {
+    for (has_gaps_file, has_lists) in [(true, true), (true, false), (false, true), (false, false)] {
+        if !has_gaps_file {
+            node.remove_path(path(GAPS_FILE));
+        }
+        if !has_lists {
+            node.remove_path(Path::new(SimNode::DATA_DIR).join("segment-lists"));
+        }
+        remove_states(node);
+        world.block_on(async {
+            let store = open_assigned(node, dying_options(0, &Fatals::default()), [spec(0, 0, config.clone())]).await;
+            for from in 0..=offsets[offsets.len() - 1] {
+                let found = Vec::from_iter(survivors(&store, 0, from, 2_000).await.into_iter().map(|(at, _)| at));
+                let expected = Vec::from_iter(offsets.iter().copied().filter(|at| *at >= from));
+                assert_eq!(found, expected, "from {from}, {GAPS_FILE}: {has_gaps_file}, lists: {has_lists}");
+            }
+            store.shutdown().await.expect("closes");
+        });
+        restart(node);
+    }
+}
+
+#[test]
+fn the_holes_of_compaction_stay_readable() {
+    let (world, node) = world(1);
+    // The cleaner compacts only on demand.
+    let config = LogConfig { min_cleanable_dirty_ratio: Ratio::new(1.0), ..ten_batches_a_segment() };
+    let kept = [2, 22, 32, 34];
+    world.block_on(async {
+        let store = open_cleaning(&node, &Fatals::default(), [spec(0, 0, config.clone())]).await;
+        for offset in 0..35_i64 {
+            let key = if kept.contains(&offset) { offset as u8 } else { 34 };
+            store.append(id(0), one_record(NOW + offset, Some(&[key]), &[key; 700]), LOCAL).await.expect("acked");
+        }
+        let mut state = store.log(id(0)).compact_now().await.expect("begins");
+        while state.pending {
+            node.runtime().sleep(Duration::from_millis(1)).await;
+            state = store.log(id(0)).compaction_state().await.expect("a state");
+        }
+        store.shutdown().await.expect("closes");
+    });
+    restart(&node);
+    assert_holes_stay_readable(&world, &node, &config, &kept);
+    // An earlier release has compacted the log after a downgrade.
+    node.put_file(path(GAPS_FILE), KnownGaps::default().encode().as_bytes());
+    assert_holes_stay_readable(&world, &node, &config, &kept);
+    assert_holes_stay_readable(&world, &node, &LogConfig { compacted: false, ..config }, &kept);
+}
+
+/// `mirror resume --accept-gaps` fills the offsets that the source has deleted with batches without records.
+#[test]
+fn the_holes_of_a_mirror_stay_readable() {
+    let (world, node) = world(1);
+    let config = LogConfig { compacted: false, is_mirrored: true, ..ten_batches_a_segment() };
+    // One hole follows the last record of a segment, and one is inside a segment.
+    let kept: Vec<i64> = (0..10).chain(30..35).chain(40..50).collect();
+    world.block_on(async {
+        let store = open_assigned(&node, dying_options(0, &Fatals::default()), [spec(0, 0, config.clone())]).await;
+        let mut end = 0;
+        for &offset in &kept {
+            let mut record = of_one_key(offset);
+            batch::assign(&mut record, Offset(offset), LeaderEpoch(0), None);
+            let header = batch::parse_header(&record).expect("a header");
+            let batches = fillers(end..offset, LeaderEpoch(0)).chain([(header, record.freeze())]).collect();
+            let append = Append::mirrored(MirroredBatches { after: Offset(end), batches }, LOCAL);
+            store.log(id(0)).append(append).await.expect("acked");
+            end = offset + 1;
+        }
+        store.shutdown().await.expect("closes");
+    });
+    restart(&node);
+    assert_holes_stay_readable(&world, &node, &config, &kept);
 }
 
 #[test]

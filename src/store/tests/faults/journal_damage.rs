@@ -1,10 +1,14 @@
 //! Tests of a damaged journal. The store refuses to start after damage that a crash cannot have caused, and says what
 //! is wrong. It accepts what a crash leaves behind.
 
+use super::super::compaction::{of_one_key, ten_batches_a_segment};
 use super::super::harness::*;
+use super::super::unchecked_bytes::assert_holes_stay_readable;
 use crate::*;
 use bytes::Bytes;
+use coreline_formats::log::journal::salvage::{LapPart, Salvage};
 use coreline_formats::log::journal::{Entry, FRAME_HEADER_LEN, FrameBuilder, FrameHeader, decode_frame};
+use coreline_formats::log::log_config::LogConfig;
 use coreline_io::sim::{CrashKind, DiskOp, SimNode};
 use coreline_io::{BLOCK, Clock, Disk};
 use std::path::{Path, PathBuf};
@@ -135,6 +139,33 @@ fn damage_that_a_crash_cannot_have_left_refuses_the_start() {
             }
         }
     }
+}
+
+/// Replaces the journal as `coreline log salvage` does. That of 0.5.0 writes the same frames.
+#[test]
+fn the_holes_of_a_salvaged_journal_stay_readable() {
+    let (world, node) = world(68);
+    world.block_on(async {
+        let store = open_unflushed(&node).await.expect("opens");
+        for n in 0..25 {
+            store.append(id(0), of_one_key(n), LOCAL).await.expect("acked");
+        }
+    });
+    restart(&node);
+    // Descending, because frames are found only up to the first corrupt one.
+    let lost = [15, 11, 10];
+    for offset in lost {
+        damage(&node, &file(0), offset as isize);
+    }
+    let lap = LapPart::read(&node.file_contents(file(0)).expect("the file").into()).expect("intact frames");
+    let left = Salvage::of(vec![lap], |_| None).expect("known entries");
+    node.put_file(file(1), &left.encode(left.newest.next(1)).collect::<Vec<_>>().concat());
+    assert!(node.remove_path(file(0)));
+    node.remove_path("/data/journal/high-watermarks");
+    // One hole follows the last record of a segment, and one is inside a segment.
+    let config = LogConfig { compacted: false, ..ten_batches_a_segment() };
+    let kept: Vec<i64> = (0..25).filter(|offset| !lost.contains(offset)).collect();
+    assert_holes_stay_readable(&world, &node, &config, &kept);
 }
 
 fn cut(node: &SimNode, path: &Path, len: usize) {
