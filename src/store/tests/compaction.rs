@@ -632,6 +632,32 @@ async fn with_a_stuck_swap(node: &SimNode, fatals: &Fatals) -> Store {
     store
 }
 
+/// A load removes the segments that the file names, and the file has no checksum.
+#[test]
+fn a_corrupt_list_of_a_swap_removes_no_segment() {
+    let (world, node) = world(4);
+    world.block_on(async { drop(with_a_stuck_swap(&node, &Fatals::default()).await) });
+    node.disk_faults(|f| f.clear());
+    restart(&node);
+    let file = format!("{}/topic0-0/{}", SimNode::DATA_DIR, Swap::FILE);
+    let right = String::from_utf8(node.file_contents(&file).expect("the swap has begun")).expect("text");
+    let open = async || open_cleaning(&node, &Fatals::default(), [spec(0, 1, ten_batches_a_segment())]).await;
+    let segments = || Vec::from_iter(paths(&node).into_iter().filter(|path| path.ends_with(".log")));
+    let before = segments();
+    let listing = |replaced: &[i64]| Swap { replaced: replaced.to_vec() }.encode();
+    for wrong in [String::new(), right[..right.len() - 2].to_owned(), listing(&[0, 20]), listing(&[30])] {
+        node.put_file(&file, wrong.as_bytes());
+        let loaded = world.block_on(async { open().await.log(id(0)).load_local_offsets().await });
+        let message = loaded.expect_err("it is refused").message;
+        assert!(message.contains(Swap::FILE), "{wrong:?}: {message}");
+        assert_eq!(segments(), before, "{wrong:?}");
+        restart(&node);
+    }
+    node.put_file(&file, right.as_bytes());
+    let left = world.block_on(async { survivors(&open().await, 0, 30, 100_000).await });
+    assert_eq!(Vec::from_iter(left.into_iter().map(|(offset, _)| offset)), Vec::from_iter(30..40_i64));
+}
+
 /// The partition keeps the oldest file of the journal in use, because it cannot be flushed. Once no other file is free,
 /// appends must be refused, as always on a full disk. If they waited, so would the deletions that make room.
 #[test]
