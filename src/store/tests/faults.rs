@@ -408,6 +408,27 @@ fn a_failed_sync_of_the_data_directory_ends_the_process() {
     assert_eq!(fatals.take(), [FatalReason::SegmentSync]);
 }
 
+/// Only a sync of the whole file system covers the first files of partitions that are flushed together.
+#[test]
+fn a_failed_shared_sync_of_metadata_files_ends_the_process() {
+    let (world, node) = world(4);
+    let fatals = Fatals::default();
+    world.block_on(async {
+        let store = open(&node, &fatals, 2, 0).await;
+        let mut partitions = Vec::new();
+        for n in 0..2 {
+            store.append(id(n), batch_of(&[0], 10), LOCAL).await.expect("acked");
+            partitions.push(store.partitions.get_active(id(n)).expect("assigned"));
+        }
+        for partition in &partitions {
+            assert!(store.locks.lock(partition).await);
+        }
+        node.disk_faults(|f| f.fail_next(DiskOp::Sync, "partition.metadata"));
+        run_task(&node, async move { store.segments.flush_locked(&partitions).await }).await;
+    });
+    assert_eq!(fatals.take(), [FatalReason::Directory]);
+}
+
 #[test]
 fn an_unreadable_segment_is_an_error_of_its_partition_only() {
     let (world, node) = world(4);

@@ -166,6 +166,26 @@ fn preallocate(backend: Backend) {
     });
 }
 
+/// `syncfs` misses a failed write that another program has been told of, unless its descriptor is older than the write. There is one
+/// for each file system and process, so it may be that of another test's directory.
+#[test]
+fn a_descriptor_for_syncfs_is_open_before_the_first_write() {
+    use std::os::unix::fs::MetadataExt;
+    let dir = directory();
+    let path = dir.path().to_path_buf();
+    on_shard(Backend::Epoll, move |rt| {
+        let path = path.clone();
+        async move {
+            let device = std::fs::metadata(&path).expect("the directory").dev();
+            let store = open_in(rt, path).await;
+            let descriptors = std::fs::read_dir("/proc/self/fd").expect("the descriptors").flatten();
+            let mut open = descriptors.filter_map(|entry| std::fs::metadata(entry.path()).ok());
+            assert!(open.any(|file| file.is_dir() && file.dev() == device));
+            store.shutdown().await.expect("closes");
+        }
+    });
+}
+
 #[test]
 fn a_removal_leaves_a_hard_link_whole() {
     for backend in [Backend::Uring, Backend::Epoll] {
