@@ -511,6 +511,43 @@ fn startup_sets_aside_a_directory_that_a_move_has_left() {
     });
 }
 
+/// The next startup may be too late: the new disk may be gone by then.
+#[test]
+fn a_move_removes_the_old_directory_once_there_is_space_or_fails_its_disk() {
+    for is_full in [true, false] {
+        with_disks(async |cluster| {
+            write_to_segments_and_journals(cluster).await;
+            let (from, machine) = (disk_of(cluster, 0).await, cluster.machine(0).clone());
+            let old = format!("{from}/{TOPIC}-0");
+            let is_left = || machine.files().iter().any(|(path, _)| path.starts_with(&old));
+            cluster.hosts.all[0].keeps_offline_disks = true;
+            // The copy is complete when the placement is recorded.
+            machine.disk_faults(|faults| faults.slow(DiskOp::Sync, "replica-placement", ms(100)));
+            let hits = || machine.disk_faults(|faults| faults.hits());
+            let before = hits();
+            assert_eq!(ask_to_move(cluster, 0, (TOPIC, 0), other_than(&from)).await, Some(ErrorCode::None));
+            while hits() == before {
+                cluster.hosts.pass(ms(1)).await;
+            }
+            machine.disk_faults(|faults| match is_full {
+                true => faults.no_room(DiskOp::Meta, &old),
+                false => faults.fail_every(DiskOp::Read, &format!("{old}/partition.metadata")),
+            });
+            cluster.hosts.pass(ms(2000)).await;
+            assert!(is_left());
+            machine.disk_faults(DiskFaults::clear);
+            cluster.hosts.pass(ms(2000)).await;
+            assert_eq!(cluster.hosts.all[0].offline_disk().is_none(), is_full);
+            if !is_full {
+                restart(cluster, 0).await;
+            }
+            assert!(!is_left(), "full: {is_full}");
+            assert_eq!(disk_of(cluster, 0).await, other_than(&from));
+            cluster.check_all().await;
+        });
+    }
+}
+
 /// As after a restore, the node has no record of its replicas' disks. It must not give this one the other disk, empty.
 #[test]
 fn startup_does_not_overlook_a_directory_that_it_cannot_read() {
