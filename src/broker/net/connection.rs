@@ -530,6 +530,14 @@ impl<S: Stream> Connection<S> {
             let actor = Actor { address: self.peer(), client_id, principal, api: key.name(), is_http: false };
             audit::denied(shard.service.audit(), &actor, refused);
         }
+        // A fetch may have waited for records that were written after its user was deleted. Other requests get their responses:
+        // a user may delete itself.
+        if self.gate.is_some()
+            && matches!(key, ApiKey::Fetch | ApiKey::ShareFetch)
+            && self.close_if_deleted(&*shard.service)
+        {
+            return Err(End::Closed);
+        }
         match settled(handled.map_err(|close| close.of_request(&info))?, &usage) {
             // All earlier responses are written, so this task may write the response itself.
             Handled::Ready(response) if self.pipeline.unfinished() == 0 => {

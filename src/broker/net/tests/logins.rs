@@ -5,9 +5,12 @@ use crate::security::kerberos::Acceptor;
 use crate::security::tls::TlsClient;
 use coreline_formats::error_code::ErrorCode;
 use coreline_security::certificate_authority::Authority;
+use coreline_security::client_login::ClientExchange;
 use coreline_security::gssapi::GssContext;
 use coreline_security::oauth::test_provider::Provider;
-use coreline_security::settings::{ListenerSecurity, TlsSettings};
+use coreline_security::protocol::ScramHash;
+use coreline_security::scram::ScramCredential;
+use coreline_security::settings::{ClientLogin, ListenerSecurity, TlsSettings};
 use coreline_security::test_kerberos::FakeContext;
 use coreline_security::{Mechanism, Secret, SecurityProtocol};
 use coreline_shards::Blocking;
@@ -15,6 +18,7 @@ use futures_util::FutureExt;
 use serde_json::json;
 use std::time::SystemTime;
 
+const FETCH: i16 = 1;
 const SASL_HANDSHAKE: i16 = 17;
 const API_VERSIONS: i16 = 18;
 const SASL_AUTHENTICATE: i16 = 36;
@@ -206,6 +210,40 @@ fn a_user_who_does_not_exist_has_the_same_salt_on_all_nodes() {
     };
     assert_eq!(salt(1, Some("a secret")), salt(2, Some("a secret")));
     assert_ne!(salt(1, None), salt(2, None), "while nobody exists, each node has a secret of its own");
+}
+
+#[test]
+fn a_waiting_fetch_gets_no_response_once_its_user_is_deleted() {
+    let broker = start_with_sasl(&[("sasl.enabled.mechanisms", "SCRAM-SHA-256")]);
+    let (hash, password) = (ScramHash::Sha256, Secret::new("secret"));
+    let credential = ScramCredential::from_random_password(hash, &password, vec![1; 16]);
+    broker.echo.image.borrow_mut().security.scram = Arc::new([(("alice".to_owned(), hash), credential)].into());
+    let (mechanism, user) = (Mechanism::Scram(hash), "alice".to_owned());
+    let login = ClientLogin { mechanism, user, password, by_token: false, tokens: None, kerberos: None };
+    broker.world.block_on(async {
+        let mut client = broker.connect().await;
+        assert!(client.ask(handshake(1, "SCRAM-SHA-256")).await.is_some());
+        let (mut exchange, first) = ClientExchange::begin(&login, [5; 24]).expect("a valid user");
+        let mut next = Some(first);
+        while let Some(bytes) = next {
+            client.send(&[token(&bytes)]).await;
+            let (_, mut answer) = client.receive().await.expect("an answer");
+            assert_eq!(answer.get_i16(), 0);
+            let message_len = usize::try_from(answer.get_i16()).unwrap_or(0);
+            answer.advance(message_len);
+            let token_len = answer.get_u32() as usize;
+            next = exchange.next(&answer[..token_len]).expect("the server knows the password");
+        }
+        for is_deleted in [false, true] {
+            client.send(&[request(FETCH, 4, b"watch")]).await;
+            broker.wait_for(|b| !b.echo.pending.borrow().is_empty()).await;
+            if is_deleted {
+                broker.echo.image.borrow_mut().security.scram = Arc::default();
+            }
+            broker.commit(1).await;
+            assert_eq!(client.receive().await.is_none(), is_deleted);
+        }
+    });
 }
 
 #[test]
