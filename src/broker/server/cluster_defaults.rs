@@ -208,7 +208,7 @@ async fn note_retention<R: Runtime>(rt: &R, config: &BrokerConfig) {
 }
 
 /// Shuts down a broker that lacks the authorizer when its cluster gets the first ACL, and returns the refusal that its next startup
-/// meets. CreateAcls refuses that ACL, but cannot ask a broker that is starting or silent.
+/// meets. CreateAcls and mirrors refuse that ACL, but cannot ask a broker that is starting or silent.
 pub(super) async fn stop_at_first_acl<R: Runtime>(shard: &Shard<R>) -> Result<(), ServerError> {
     if shard.config.explicit(AUTHORIZER_KEY).is_some() {
         return Ok(());
@@ -217,12 +217,7 @@ pub(super) async fn stop_at_first_acl<R: Runtime>(shard: &Shard<R>) -> Result<()
     if shard.controller.unless(has_acls, shard.shutdown.requested()).await.is_some() {
         return Ok(());
     }
-    let image = shard.image();
-    // The source of a mirror must not be able to stop this cluster. The mirror reports ACLs that have no effect here.
-    if image.mirrors.links.values().any(|link| link.extras.acls) {
-        return Ok(());
-    }
-    check_protections(&shard.config, &image).inspect_err(|_| shard.shutdown.request())
+    check_protections(&shard.config, &shard.image()).inspect_err(|_| shard.shutdown.request())
 }
 
 /// Refuses a broker that would stop the backups that only the files of the others enable.

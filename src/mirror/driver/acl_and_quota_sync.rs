@@ -17,7 +17,7 @@ use crate::source_response_parsing::Cluster;
 use crate::states::{Finding, Inventory, Item, State, States};
 use crate::topic_selection::Selection;
 use coreline_cluster::controller::commands::{MirrorCommand, SourceSecurity, security_records};
-use coreline_cluster::controller::mirrors::{Copied, Extras, Link};
+use coreline_cluster::controller::mirrors::{Copied, Extras, Link, TopicState};
 use coreline_cluster::controller::{ClusterImage, CommandError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
@@ -146,7 +146,9 @@ impl<H: MirrorHost> Mirrors<H> {
             let closing = closing_acls(&guard, (&image, &states), &seen, &acls_after(&image, name, &security), &topics);
             security.acls.iter_mut().for_each(|acls| acls.extend(closing.iter().cloned()));
         }
-        left.notes.extend(states.waiting_acls(&seen));
+        let waiting = states.waiting_acls(&seen);
+        left.has_acls = waiting.is_some() || security.acls.as_ref().is_some_and(|acls| !acls.is_empty());
+        left.notes.extend(waiting);
         left.seen.append(&mut seen);
         let differences =
             security.acls.as_ref().map(|acls| group_acls::compare(acls, &groups, image.security.acls.roles()));
@@ -163,8 +165,22 @@ impl<H: MirrorHost> Mirrors<H> {
         left.notes.extend(groups.note);
         let (image, guard) = (self.host.image(), Guard::of(self.host.config()));
         let mut exposure = groups.lost_denial;
-        if guard.is_none() && security.acls.as_ref().is_some_and(|acls| !acls.is_empty()) {
-            exposure = Some(format!("broker {} {NOT_ENFORCED}", self.host.node_id()));
+        // As in CreateAcls, only the first ACL needs the other brokers: afterwards, none starts without an authorizer by mistake.
+        let is_first = image.security.acls.iter().next().is_none();
+        if left.has_acls
+            && (is_first || guard.is_none())
+            && let Some(broker) = self.broker_without_authorizer().await
+        {
+            let why = format!("broker {broker} {NOT_ENFORCED}");
+            let copies = image.mirrors.topics_of(name).filter(|(_, topic)| topic.state == TopicState::Mirroring);
+            for (id, _) in copies {
+                submit(&*self.host, name, MirrorCommand::Stop(id, why.clone())).await.map_err(|error| error.message)?;
+            }
+            if is_first {
+                // That broker would shut down.
+                security.acls = None;
+            }
+            exposure = Some(why);
         }
         // As an error, it holds up new topics and a promotion. Revocations still arrive.
         let result = exposure.map_or(Ok(()), |why| Err(SourceError { why, is_forbidden: true }));
@@ -197,10 +213,7 @@ impl<H: MirrorHost> Mirrors<H> {
         };
         let (guard, me) = (Guard::of(self.host.config()), self.host.node_id());
         let Some(guard) = guard else { return refuse(format!("broker {me} {NOT_ENFORCED}")) };
-        let others = self.host.active_brokers().into_iter().filter(|broker| *broker != me);
-        if let Some(broker) =
-            join_all(others.map(|broker| self.lacks_authorizer(broker))).await.into_iter().flatten().next()
-        {
+        if let Some(broker) = self.broker_without_authorizer().await {
             return refuse(format!("broker {broker} {NOT_ENFORCED}"));
         }
         // No link has the empty name, so this only adds ACLs.
@@ -231,6 +244,16 @@ impl<H: MirrorHost> Mirrors<H> {
             format!("Warning: allow.everyone.if.no.acl.found lets any client here use these topics, which have no ACL: {topics}")
         });
         Ok(open.into_iter().chain(closed).chain(groups.note.map(|note| format!("Warning: {note}."))).collect())
+    }
+
+    /// Returns a running broker that would not enforce ACLs.
+    pub(super) async fn broker_without_authorizer(&self) -> Option<BrokerId> {
+        let me = self.host.node_id();
+        if self.host.config().authorizer().is_none() {
+            return Some(me);
+        }
+        let others = self.host.active_brokers().into_iter().filter(|broker| *broker != me);
+        join_all(others.map(|broker| self.lacks_authorizer(broker))).await.into_iter().flatten().next()
     }
 
     /// A broker without an authorizer says so to anyone. One that does not respond is taken to be like this one.

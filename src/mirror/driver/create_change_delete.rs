@@ -4,6 +4,7 @@ use super::Mirrors;
 use super::commands::{SUBMIT_TIMEOUT_MS, submit};
 use super::source_client::{Listing, Source};
 use super::topic_and_settings_sync::Leftovers;
+use crate::acl_lockout::NOT_ENFORCED;
 use crate::application::principal;
 use crate::first_few;
 use crate::host::MirrorHost;
@@ -14,7 +15,7 @@ use crate::topic_selection::{Selection, Surveyor, missing_permissions};
 use coreline_cluster::controller::commands::{MirrorCommand, TopicRef, check_new_link, find_link};
 use coreline_cluster::controller::mirrors::applications::Application;
 use coreline_cluster::controller::mirrors::schemas::own_log;
-use coreline_cluster::controller::mirrors::{Extras, Link, LinkChange, LinkState, SourceAccess};
+use coreline_cluster::controller::mirrors::{Extras, Link, LinkChange, LinkState, SourceAccess, TopicState};
 use coreline_cluster::controller::{CommandError, Outcome};
 use coreline_cluster::settings::deletion_command;
 use coreline_config::deletion::{is_protected, protected_message};
@@ -119,6 +120,7 @@ impl<H: MirrorHost> Mirrors<H> {
             Action::Alter => self.change(&request, caller).await,
             Action::Pause => submit(host, name, MirrorCommand::Pause).await.map(|_| Vec::new()),
             Action::Resume => {
+                Box::pin(self.check_resume(name, caller)).await?;
                 let accepts_gaps = request.flags & flag::ACCEPT_GAPS != 0;
                 submit(host, name, MirrorCommand::Resume { accepts_gaps }).await.map(|_| Vec::new())
             }
@@ -132,6 +134,24 @@ impl<H: MirrorHost> Mirrors<H> {
             }
             Action::CheckPromote => unreachable!("the handler responds with a preview"),
         }
+    }
+
+    /// Refuses to continue topics that have stopped for lack of an authorizer, while that lasts and the source has ACLs.
+    async fn check_resume(&self, name: &str, caller: Caller<'_>) -> Result<(), CommandError> {
+        let image = self.host.image();
+        let is_held = |state: &TopicState| matches!(state, TopicState::Stopped(why) if why.ends_with(NOT_ENFORCED));
+        if !image.mirrors.topics_of(name).any(|(_, topic)| is_held(&topic.state)) {
+            return Ok(());
+        }
+        if let Some(broker) = self.broker_without_authorizer().await {
+            let (link, mut left) = (find_link(&image, name)?, Leftovers::default());
+            let (source, cluster, _) = self.look_at_source(name, link).await?;
+            self.read_rights((name, link), &source, &cluster, &mut left).await.map_err(invalid)?;
+            if left.has_acls {
+                return Err(invalid(format!("The mirror is not resumed, because broker {broker} {NOT_ENFORCED}.")));
+            }
+        }
+        caller.check_waits()
     }
 
     /// Returns the link that a request asks for.

@@ -45,6 +45,8 @@ pub(super) struct Leftovers {
     pub(super) seen: Inventory,
     /// Names those that are undecided.
     pub(super) undecided: Vec<String>,
+    /// True if the source has ACLs to copy, now or once stopped topics continue.
+    pub(super) has_acls: bool,
     /// Why mirrored records may be decoded with wrong schemas, or not at all.
     pub(super) schemas: Option<String>,
 }
