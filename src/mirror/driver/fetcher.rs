@@ -14,6 +14,7 @@ use crate::next_offset_and_batches::{Cursor, Fault, LocalEnd};
 use crate::topic_selection::is_purged_by_streams;
 use coreline_cluster::controller::commands::MirrorCommand;
 use coreline_cluster::settings::topic_config;
+use coreline_config::deletion::is_protected;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::Offset;
 use coreline_formats::log::batch::{self, HEADER_LEN, RecordBatchHeader};
@@ -248,7 +249,7 @@ impl<H: MirrorHost> Fetcher<H> {
         Ok(bytes)
     }
 
-    /// Notes how far the partitions are, and moves log starts to those of the source.
+    /// Notes how far the partitions are, and moves log starts to those of the source, except in protected topics.
     async fn conclude(&self, asked: &BTreeMap<Key, Asked>, (sent, sent_ms): (Monotonic, i64), has_records: bool) {
         let (host, mut deletions) = (&self.mirror.host, Vec::new());
         for (partition, _) in asked.values().filter(|(partition, attempt)| partition.attempt() == *attempt) {
@@ -260,6 +261,7 @@ impl<H: MirrorHost> Fetcher<H> {
             if source.start > partition.followed_start.get()
                 && let Some(ends) = host.end_offsets(partition.id)
                 && !host.is_moving(partition.id)
+                && host.look(|image| image.topic_by_id(partition.id.topic).is_some_and(|it| !is_protected(&it.configs)))
             {
                 let to = ends.high_watermark.min(Offset(source.start));
                 deletions.push(async move {

@@ -23,9 +23,12 @@ use coreline_formats::protocol::mirror::{
 };
 use coreline_io::Clock;
 use coreline_io::sim::{SimRng, SimWorld, run_seeds};
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use kafka_protocol::messages::{InitProducerIdRequest, ListOffsetsRequest, TopicName, WriteTxnMarkersRequest};
+use kafka_protocol::messages::{
+    IncrementalAlterConfigsRequest, InitProducerIdRequest, ListOffsetsRequest, TopicName, WriteTxnMarkersRequest,
+};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -292,6 +295,35 @@ fn records_that_expired_before_they_were_mirrored_stop_the_topic() {
         reaches(target, 9).await;
         target.hosts.pass(2 * SECOND).await;
         assert_eq!(range(target).await, (7, 9));
+    });
+}
+
+async fn protect(cluster: &mut Cluster, value: &str) {
+    let setting = AlterableConfig::default().with_name(text("coreline.deletion.protection"));
+    let topic = AlterConfigsResource::default().with_resource_type(2).with_resource_name(text(TOPIC));
+    let topic = topic.with_configs(vec![setting.with_value(Some(text(value)))]);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![topic]);
+    let set = async |world: &World| {
+        let connection = Connection::open(world, "operator").await.map_err(lost)?;
+        let answer = connection.call(1, &request, 10 * SECOND).await.map_err(lost)?;
+        if answer.responses[0].error_code == 0 { Ok(()) } else { Err(format!("{answer:?}")) }
+    };
+    cluster.until("set the protection", set).await;
+    cluster.hosts.pass(SECOND).await;
+}
+
+#[test]
+fn a_protected_copy_keeps_the_records_that_its_source_deletes() {
+    with_two(1, &[], async |source, target| {
+        protect(target, "true").await;
+        source.delete_records().await;
+        source.write(2).await;
+        reaches(target, 5).await;
+        target.hosts.pass(2 * SECOND).await;
+        assert_eq!(range(target).await, (0, 5));
+        protect(target, "false").await;
+        target.hosts.pass(2 * SECOND).await;
+        assert_eq!(range(target).await, (3, 5));
     });
 }
 
