@@ -425,6 +425,23 @@ fn offsets_beyond_31_bits_survive_a_power_loss_and_retention_waits_for_the_promo
 }
 
 #[test]
+fn a_protected_copy_applies_its_own_retention_unless_it_is_paused() {
+    const FIRST: i64 = 7_000_000_000;
+    with_fake(1, &[FIRST, FIRST + 1, 2 * FIRST], 0, async |source, target| {
+        source.settings.replace(vec![("retention.ms", "1000")]);
+        reaches(target, 2 * FIRST + 1).await;
+        target.hosts.pass(20 * SECOND).await;
+        alter(target, Action::Pause, 0).await;
+        protect(target, "true").await;
+        target.hosts.pass(5 * SECOND).await;
+        assert_eq!(range(target).await.0, FIRST);
+        alter(target, Action::Resume, 0).await;
+        target.hosts.pass(5 * SECOND).await;
+        assert!(range(target).await.0 > FIRST);
+    });
+}
+
+#[test]
 fn a_source_that_is_slow_down_or_sends_nonsense_harms_no_other_topic() {
     run_seeds(2, |seed| {
         with_fake(seed, &[0], 0, async |source, target| {
