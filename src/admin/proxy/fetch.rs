@@ -126,6 +126,10 @@ impl Fetcher {
             let wait = if partitions.len() == positions.len() { wait } else { wait.min(REMOTE_POLL) };
             let request = self.request(partitions, WAITING_FETCH_BYTES, wait);
             polled = self.fetch(caller, *leader, request, positions, polled).await?;
+            if !polled.page.is_empty() {
+                // The user may have been deleted during the wait.
+                caller.newest_image().await?;
+            }
         }
         if !polled.has_news() {
             sleep_until(start + wait.min(REMOTE_POLL)).await;
