@@ -1,19 +1,20 @@
-//! Disk, network, clock, entropy and tasks, behind traits.
+//! Disk, network, clock, entropy and tasks.
 //!
-//! All other code is generic over [`Runtime`]; `main` or a test chooses the backend once:
+//! All other code does its I/O through a [`Runtime`]; `main` or a test chooses its backend once:
 //!
 //! * `linux` (feature `uring`): a real machine, with direct I/O and one epoll set per shard. Files are accessed through
 //!   io_uring by glommio or, where that is not available, by helper threads.
-//! * [`sim`]: deterministic and seeded. It has a virtual clock, a seeded order of tasks, a disk that tears and loses
+//! * `sim` (feature `sim`, and every build without `uring`): deterministic and seeded. It has a virtual clock, a seeded order of tasks, a disk that tears and loses
 //!   unsynced writes at a crash, and a network that delays, cuts and partitions.
 //!
 //! Everything here is single-threaded: a runtime handle, its files, streams and tasks stay on the executor that made
-//! them. Only [`Net::Parcel`] and [`bytes::Bytes`] may move to another core. All backends pass the same tests
+//! them. Only [`Parcel`] and [`bytes::Bytes`] may move to another core. All backends pass the same tests
 //! (`tests/suite`).
 
 mod aligned_blocks;
 pub mod allocations;
 mod append_buf;
+mod backend;
 pub mod blocking;
 mod counters;
 mod disk;
@@ -31,6 +32,7 @@ mod net;
 pub mod objects;
 mod prefetch;
 mod runtime;
+#[cfg(any(feature = "sim", not(feature = "uring")))]
 pub mod sim;
 pub mod sync;
 #[cfg(feature = "uring")]
@@ -40,12 +42,12 @@ pub use allocations::CountingAllocator;
 pub use append_buf::AppendBuf;
 pub use blocking::Blocking;
 pub use counters::Counters;
-pub use disk::{DirContents, DirEntry, Disk, File, LARGE_READ_BYTES, OpenOptions, PickFiles};
+pub use disk::{DirContents, DirEntry, File, FileLock, LARGE_READ_BYTES, OpenOptions, PickFiles};
 pub use error::{IoError, IoErrorKind, IoResult, WriteSyncError};
 pub use give_way::{TURN_PIECE, be_punctual, give_way, take_turns};
-pub use net::{ListenOptions, Listener, Net, Stream};
+pub use net::{ListenOptions, Listener, Parcel, Socket, Stream};
 pub use prefetch::prefetch;
-pub use runtime::{Clock, Entropy, JoinHandle, Meter, Monotonic, Runtime, TaskGroup, Tasks, within};
+pub use runtime::{JoinHandle, Monotonic, Runtime, TaskGroup, within};
 
 /// Alignment of every direct-I/O offset, length and buffer, in bytes.
 ///

@@ -1,6 +1,8 @@
 //! Listeners and byte streams.
 
+use crate::backend::{backend, backend_future, backends};
 use crate::error::IoResult;
+use crate::runtime::{AnyRuntime, Runtime};
 use bytes::{Bytes, BytesMut};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -21,14 +23,22 @@ impl Default for ListenOptions {
 }
 
 /// Accepts connections for one shard.
-pub trait Listener: 'static {
-    /// The backend's stream.
-    type Stream: Stream;
+#[derive(Debug)]
+pub struct Listener(AnyListener);
+
+backends!(#[derive(Debug)] Listener(AnyListener): LinuxListener, SimListener);
+
+impl Listener {
     /// Returns the bound address, with the actual port if port 0 was requested.
-    fn local_addr(&self) -> SocketAddr;
+    pub fn local_addr(&self) -> SocketAddr {
+        backend!(AnyListener, &self.0, inner => inner.local_addr())
+    }
+
     /// Waits for the next connection. Skips connections that failed before they were accepted. If the process is out of
     /// descriptors, the error has kind `Other`: wait and try again.
-    fn accept(&self) -> impl Future<Output = IoResult<Self::Stream>>;
+    pub async fn accept(&self) -> IoResult<Socket> {
+        backend!(AnyListener, &self.0, inner => inner.accept().await.map(Socket::from))
+    }
 }
 
 /// A connected byte stream. At most one task reads and one task writes; they may share the stream in an `Rc`.
@@ -75,21 +85,85 @@ pub trait Stream: 'static {
     fn abort(&self);
 }
 
-/// The network of one shard.
-pub trait Net {
-    /// The backend's stream.
-    type Stream: Stream;
-    /// The backend's listener.
-    type Listener: Listener<Stream = Self::Stream>;
-    /// A connection that is being moved to another shard of the same process.
-    type Parcel: Send + 'static;
+/// A TCP connection.
+#[derive(Debug)]
+pub struct Socket(AnySocket);
 
+backends!(#[derive(Debug)] Socket(AnySocket): LinuxStream, SimStream);
+
+impl Stream for Socket {
+    fn peer_addr(&self) -> SocketAddr {
+        backend!(AnySocket, &self.0, inner => inner.peer_addr())
+    }
+
+    fn read_at_least(&self, buf: &mut BytesMut, least: usize) -> impl Future<Output = IoResult<usize>> {
+        backend_future!(AnySocket, &self.0, inner => inner.read_at_least(buf, least))
+    }
+
+    fn readable(&self, least: usize) -> impl Future<Output = IoResult<()>> {
+        backend_future!(AnySocket, &self.0, inner => inner.readable(least))
+    }
+
+    fn buffered(&self, least: usize) -> impl Future<Output = IoResult<bool>> {
+        backend_future!(AnySocket, &self.0, inner => inner.buffered(least))
+    }
+
+    fn write_all(&self, parts: &mut VecDeque<Bytes>) -> impl Future<Output = IoResult<()>> {
+        backend_future!(AnySocket, &self.0, inner => inner.write_all(parts))
+    }
+
+    fn lend_all(&self, parts: &mut VecDeque<Bytes>) -> impl Future<Output = IoResult<()>> {
+        backend_future!(AnySocket, &self.0, inner => inner.lend_all(parts))
+    }
+
+    fn shutdown(&self) {
+        backend!(AnySocket, &self.0, inner => inner.shutdown())
+    }
+
+    fn abort(&self) {
+        backend!(AnySocket, &self.0, inner => inner.abort())
+    }
+}
+
+/// A connection that is being moved to another shard of the same process. Dropping it closes the connection.
+#[derive(Debug)]
+pub struct Parcel(AnyParcel);
+
+backends!(#[derive(Debug)] Parcel(AnyParcel): LinuxParcel, SimParcel);
+
+/// Evaluates an expression with a runtime and a value that it has made.
+macro_rules! same_backend {
+    ($runtime:expr, $kind:ident, $value:expr, ($inner:ident, $made:ident) => $result:expr) => {
+        match ($runtime, $value) {
+            #[cfg(feature = "uring")]
+            (AnyRuntime::Linux($inner), $kind::Linux($made)) => $result,
+            #[cfg(any(feature = "sim", not(feature = "uring")))]
+            (AnyRuntime::Sim($inner), $kind::Sim($made)) => $result,
+            #[cfg(all(feature = "uring", feature = "sim"))]
+            _ => unreachable!("all shards of a node run on the same backend"),
+        }
+    };
+}
+
+/// The network of one shard.
+impl Runtime {
     /// Binds an address and listens on it.
-    fn listen(&self, address: SocketAddr, options: ListenOptions) -> impl Future<Output = IoResult<Self::Listener>>;
+    pub async fn listen(&self, address: SocketAddr, options: ListenOptions) -> IoResult<Listener> {
+        backend!(AnyRuntime, &self.0, inner => inner.listen(address, options).await.map(Listener::from))
+    }
+
     /// Connects to an address.
-    fn connect(&self, address: SocketAddr) -> impl Future<Output = IoResult<Self::Stream>>;
+    pub async fn connect(&self, address: SocketAddr) -> IoResult<Socket> {
+        backend!(AnyRuntime, &self.0, inner => inner.connect(address).await.map(Socket::from))
+    }
+
     /// Detaches a stream from this shard. No read or write may be in progress (asserted).
-    fn pack(&self, stream: Self::Stream) -> Self::Parcel;
+    pub fn pack(&self, socket: Socket) -> Parcel {
+        same_backend!(&self.0, AnySocket, socket.0, (inner, socket) => inner.pack(socket).into())
+    }
+
     /// Attaches a stream that another shard detached.
-    fn unpack(&self, parcel: Self::Parcel) -> IoResult<Self::Stream>;
+    pub fn unpack(&self, parcel: Parcel) -> IoResult<Socket> {
+        same_backend!(&self.0, AnyParcel, parcel.0, (inner, parcel) => inner.unpack(parcel).map(Socket::from))
+    }
 }

@@ -1,8 +1,7 @@
-//! Clock, entropy, tasks, and the [`Runtime`] trait that combines them with disk and network.
+//! [`Runtime`] with its clock, entropy and tasks. `disk.rs` and `net.rs` have its other methods.
 
+use crate::backend::{backend, backend_future, backends};
 use crate::counters::Counters;
-use crate::disk::Disk;
-use crate::net::Net;
 #[cfg(feature = "uring")]
 use crate::sync::OneshotReceiver;
 use futures_util::future::{Either, LocalBoxFuture, select};
@@ -35,28 +34,12 @@ impl Monotonic {
     }
 }
 
-/// Clocks and timers.
-pub trait Clock {
-    /// Returns the time of the monotonic clock.
-    fn now(&self) -> Monotonic;
-    /// Returns the time of the wall clock, in milliseconds since the Unix epoch. This clock may jump.
-    fn wall_ms(&self) -> i64;
-    /// Waits at least `duration`.
-    fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + 'static;
-}
-
 /// Returns the output of a future, or `None` if it takes longer than `limit`. The future is polled before the timer.
-pub async fn within<T>(clock: &impl Clock, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
+pub async fn within<T>(clock: &Runtime, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
     match select(pin!(future), pin!(clock.sleep(limit))).await {
         Either::Left((output, _)) => Some(output),
         Either::Right(_) => None,
     }
-}
-
-/// Random numbers, for ids and jitter. The simulator seeds them.
-pub trait Entropy {
-    /// Returns 64 random bits.
-    fn next_u64(&self) -> u64;
 }
 
 /// The scheduling group of a task; groups share a core by weight, most important first.
@@ -129,52 +112,81 @@ impl<T> Future for JoinHandle<T> {
     }
 }
 
-/// Cooperative tasks of one executor.
-pub trait Tasks {
+/// All I/O of a shard: clock, entropy, tasks, disk and network. A handle that is cheap to clone, and stays on its executor.
+#[derive(Clone, Debug)]
+pub struct Runtime(pub(crate) AnyRuntime);
+
+backends!(#[derive(Clone, Debug)] Runtime(AnyRuntime): LinuxRuntime, SimRuntime);
+
+impl Runtime {
+    /// Returns the time of the monotonic clock.
+    pub fn now(&self) -> Monotonic {
+        backend!(AnyRuntime, &self.0, inner => inner.now())
+    }
+
+    /// Returns the time of the wall clock, in milliseconds since the Unix epoch. This clock may jump.
+    pub fn wall_ms(&self) -> i64 {
+        backend!(AnyRuntime, &self.0, inner => inner.wall_ms())
+    }
+
+    /// Waits at least `duration`.
+    pub fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + use<> {
+        backend_future!(AnyRuntime, &self.0, inner => inner.sleep(duration))
+    }
+
+    /// Returns 64 random bits.
+    pub fn next_u64(&self) -> u64 {
+        backend!(AnyRuntime, &self.0, inner => inner.next_u64())
+    }
+
     /// Starts a task in `group`. Logs of stalls and panics contain `name`. The task may be polled before this returns:
     /// hold no `RefCell` borrow across the call.
-    fn spawn<T: 'static>(
+    pub fn spawn<T: 'static>(
         &self,
         group: TaskGroup,
         name: &'static str,
         task: impl Future<Output = T> + 'static,
-    ) -> JoinHandle<T>;
+    ) -> JoinHandle<T> {
+        backend!(AnyRuntime, &self.0, inner => inner.spawn(group, name, task))
+    }
 
     /// Lets other ready tasks run.
-    fn yield_now(&self) -> impl Future<Output = ()>;
+    pub fn yield_now(&self) -> impl Future<Output = ()> {
+        backend_future!(AnyRuntime, &self.0, inner => inner.yield_now())
+    }
 
     /// Returns true if the current task has used up its time slice.
-    fn should_yield(&self) -> bool;
+    pub fn should_yield(&self) -> bool {
+        backend!(AnyRuntime, &self.0, inner => inner.should_yield())
+    }
 
     /// Lets other ready tasks run if the current task has used up its time slice. Call it after each step of a loop that
     /// may have thousands.
-    fn yield_if_due(&self) -> impl Future<Output = ()> {
-        async move {
-            if self.should_yield() {
-                self.yield_now().await;
-            }
+    pub async fn yield_if_due(&self) {
+        if self.should_yield() {
+            self.yield_now().await;
         }
     }
 
     /// Returns the longest stall (a poll that held the core too long) between two times, with the task's name. The
     /// backend remembers only the newest stalls. Returns `None` if there was no stall, or if the backend detects none.
-    fn longest_stall_between(&self, _from: Monotonic, _to: Monotonic) -> Option<(&'static str, Duration)> {
-        None
+    pub fn longest_stall_between(&self, from: Monotonic, to: Monotonic) -> Option<(&'static str, Duration)> {
+        backend!(AnyRuntime, &self.0, inner => inner.longest_stall_between(from, to))
     }
-}
 
-/// What a shard tells about itself, for metrics.
-pub trait Meter {
     /// Returns the name of the backend: `io_uring`, `epoll` or `simulation`.
-    fn backend(&self) -> &'static str;
+    pub fn backend(&self) -> &'static str {
+        backend!(AnyRuntime, &self.0, inner => inner.backend())
+    }
+
     /// Returns the totals since the shard's start.
-    fn counters(&self) -> Counters;
+    pub fn counters(&self) -> Counters {
+        backend!(AnyRuntime, &self.0, inner => inner.counters())
+    }
+
     /// Returns the number of stalls (polls that held the core too long) since the shard's start, and the duration of
     /// the longest one.
-    fn stalled(&self) -> (u64, Duration);
+    pub fn stalled(&self) -> (u64, Duration) {
+        backend!(AnyRuntime, &self.0, inner => inner.stalled())
+    }
 }
-
-/// All I/O of a shard. Every implementation is a handle that is cheap to clone.
-pub trait Runtime: Clock + Entropy + Tasks + Meter + Disk + Net + Clone + 'static {}
-
-impl<T: Clock + Entropy + Tasks + Meter + Disk + Net + Clone + 'static> Runtime for T {}

@@ -3,13 +3,13 @@
 #[macro_use]
 mod suite;
 
-use coreline_io::sim::{SimNode, SimOptions, SimRuntime, SimWorld, run_seeds};
-use coreline_io::{Disk, TaskGroup, Tasks};
+use coreline_io::sim::{SimNode, SimOptions, SimWorld, run_seeds};
+use coreline_io::{Runtime, TaskGroup};
 use std::path::PathBuf;
 use suite::Env;
 
 /// Runs a case twice for each seed and checks that both runs were the same.
-fn run<F: Future<Output = ()> + 'static>(case: impl Fn(SimRuntime, Env) -> F) {
+fn run<F: Future<Output = ()> + 'static>(case: impl Fn(Runtime, Env) -> F) {
     run_seeds(10, |seed| {
         let trace = |_| {
             let world = SimWorld::new(seed, SimOptions::default());

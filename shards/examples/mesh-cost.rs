@@ -4,8 +4,7 @@
 //!
 //! Needs two otherwise idle cores. With `SPIN_US`, an idle shard spins for that many microseconds before it sleeps.
 
-use coreline_io::linux::LinuxRuntime;
-use coreline_io::{Clock, TaskGroup, Tasks};
+use coreline_io::TaskGroup;
 use coreline_shards::mesh::CALL_CREDITS;
 use coreline_shards::threads::{ShardsOptions, run};
 use coreline_shards::{CoreSelection, MeshClosed, MeshHandler, MeshProtocol, ReplyTo, ShardContext, ShardId};
@@ -48,7 +47,7 @@ fn main() {
     .expect("the shards run");
 }
 
-async fn measure(ctx: ShardContext<LinuxRuntime, Cost>) -> Result<(), MeshClosed> {
+async fn measure(ctx: ShardContext<Cost>) -> Result<(), MeshClosed> {
     for to in [ShardId(1), ShardId(0)] {
         let name = if to == ctx.shard { "itself" } else { "another shard" };
         round_trips(&ctx, to, name).await?;
@@ -67,7 +66,7 @@ fn cpu() -> Duration {
 }
 
 /// Measures the latency of calls, with one call at a time.
-async fn round_trips(ctx: &ShardContext<LinuxRuntime, Cost>, to: ShardId, name: &str) -> Result<(), MeshClosed> {
+async fn round_trips(ctx: &ShardContext<Cost>, to: ShardId, name: &str) -> Result<(), MeshClosed> {
     let mut nanos = Vec::with_capacity(ROUND_TRIPS);
     let cpu_before = cpu();
     for i in 0..ROUND_TRIPS {
@@ -88,7 +87,7 @@ async fn round_trips(ctx: &ShardContext<LinuxRuntime, Cost>, to: ShardId, name: 
 }
 
 /// Measures the throughput of calls, with as many parallel calls as there are credits.
-async fn calls(ctx: &ShardContext<LinuxRuntime, Cost>, to: ShardId, name: &str) -> Result<(), MeshClosed> {
+async fn calls(ctx: &ShardContext<Cost>, to: ShardId, name: &str) -> Result<(), MeshClosed> {
     let (before, cpu_before, counted) = (ctx.runtime.now(), cpu(), ctx.mesh.counters());
     let callers = (0..CALL_CREDITS).map(|_| {
         let mesh = ctx.mesh.clone();
@@ -113,7 +112,7 @@ async fn calls(ctx: &ShardContext<LinuxRuntime, Cost>, to: ShardId, name: &str) 
 }
 
 /// Measures the throughput of events, sent as fast as credits allow.
-async fn events(ctx: &ShardContext<LinuxRuntime, Cost>, to: ShardId, name: &str) -> Result<(), MeshClosed> {
+async fn events(ctx: &ShardContext<Cost>, to: ShardId, name: &str) -> Result<(), MeshClosed> {
     let (before, cpu_before, counted) = (ctx.runtime.now(), cpu(), ctx.mesh.counters());
     for i in 0..EVENTS {
         ctx.mesh.post(to, i as u64).await?;

@@ -1,25 +1,25 @@
 //! [`ShardContext`], which every shard's main function gets, and the code that runs around that function.
 
 use crate::ShardId;
-use crate::mesh::{Host, Mesh, MeshProtocol};
+use crate::mesh::{Mesh, MeshProtocol};
 use crate::shutdown::{Latch, LatchHolder, Shutdown};
-use coreline_io::TaskGroup;
+use coreline_io::{Runtime, TaskGroup};
 
 /// Everything that the main function of a shard needs. Stays on its shard; cheap to clone.
-pub struct ShardContext<R, P: MeshProtocol> {
+pub struct ShardContext<P: MeshProtocol> {
     /// This shard.
     pub shard: ShardId,
     /// The number of shards.
     pub shards: usize,
     /// Disk, network, clock, entropy, tasks.
-    pub runtime: R,
+    pub runtime: Runtime,
     /// Calls and events to other shards.
     pub mesh: Mesh<P>,
     /// The request to stop.
     pub shutdown: Shutdown,
 }
 
-impl<R: Clone, P: MeshProtocol> Clone for ShardContext<R, P> {
+impl<P: MeshProtocol> Clone for ShardContext<P> {
     fn clone(&self) -> Self {
         Self {
             shard: self.shard,
@@ -31,7 +31,7 @@ impl<R: Clone, P: MeshProtocol> Clone for ShardContext<R, P> {
     }
 }
 
-impl<R, P: MeshProtocol> std::fmt::Debug for ShardContext<R, P> {
+impl<P: MeshProtocol> std::fmt::Debug for ShardContext<P> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ShardContext").field("shard", &self.shard).field("shards", &self.shards).finish_non_exhaustive()
     }
@@ -48,11 +48,10 @@ pub(crate) struct Running {
 
 /// Runs one shard's main function. If it fails, asks the other shards to stop. Closes the mesh only when all main functions
 /// have returned, so that a shard that stops late can still call one that stopped early.
-pub(crate) async fn run_main<R, P, F, Fut, E>(ctx: ShardContext<R, P>, running: Running, main: F) -> Result<(), E>
+pub(crate) async fn run_main<P, F, Fut, E>(ctx: ShardContext<P>, running: Running, main: F) -> Result<(), E>
 where
-    R: Host,
     P: MeshProtocol,
-    F: FnOnce(ShardContext<R, P>) -> Fut,
+    F: FnOnce(ShardContext<P>) -> Fut,
     Fut: Future<Output = Result<(), E>>,
 {
     let Running { holder, all_returned } = running;

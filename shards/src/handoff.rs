@@ -1,15 +1,13 @@
 //! Moves a connection to another shard: the stream, unread bytes, and the session.
 
 use bytes::BytesMut;
-use coreline_io::{IoResult, Net};
+use coreline_io::{IoResult, Parcel, Runtime, Socket};
 use std::any::Any;
 
 /// A connection that moves to another shard. Send it in a mesh event ([`crate::Mesh::post`]) and call [`HandOff::adopt`]
 /// there. Dropping it closes the connection; so does closing the mesh before it arrives.
-///
-/// The type does not depend on the backend, so that mesh messages need not be generic over the runtime.
 pub struct HandOff {
-    parcel: Box<dyn Any + Send>,
+    parcel: Box<Parcel>,
     /// Bytes that were read from the stream and not handled yet.
     pub unread: BytesMut,
     /// State of the connection.
@@ -24,9 +22,9 @@ impl std::fmt::Debug for HandOff {
 
 /// A connection that has arrived at its new shard.
 #[derive(Debug)]
-pub struct Adopted<S, T> {
+pub struct Adopted<T> {
     /// The stream, attached to this shard.
-    pub stream: S,
+    pub stream: Socket,
     /// Bytes to handle before reading more.
     pub unread: BytesMut,
     /// State of the connection.
@@ -35,20 +33,19 @@ pub struct Adopted<S, T> {
 
 impl HandOff {
     /// Detaches `stream` from this shard. No read or write may be in progress.
-    pub fn pack<N: Net>(net: &N, stream: N::Stream, unread: BytesMut, session: impl Any + Send) -> Self {
-        Self { parcel: Box::new(net.pack(stream)), unread, session: Box::new(session) }
+    pub fn pack(runtime: &Runtime, stream: Socket, unread: BytesMut, session: impl Any + Send) -> Self {
+        Self { parcel: Box::new(runtime.pack(stream)), unread, session: Box::new(session) }
     }
 
     /// Attaches the connection to this shard. If this fails (out of descriptors), the connection is closed.
     ///
     /// # Panics
-    /// If another backend packed the connection, or if the session is not a `T`.
-    pub fn adopt<N: Net, T: Any>(self, net: &N) -> IoResult<Adopted<N::Stream, T>> {
-        let parcel = self.parcel.downcast::<N::Parcel>().expect("both shards run on the same backend");
+    /// If the session is not a `T`.
+    pub fn adopt<T: Any>(self, runtime: &Runtime) -> IoResult<Adopted<T>> {
         let Ok(session) = self.session.downcast::<T>() else {
             panic!("the session of a connection that was handed off must be a {}", std::any::type_name::<T>())
         };
-        let stream = net.unpack(*parcel)?;
+        let stream = runtime.unpack(*self.parcel)?;
         Ok(Adopted { stream, unread: self.unread, session: *session })
     }
 }

@@ -1,6 +1,6 @@
 //! Shards: one executor per core, pinned to it, and the mesh that connects them. Independent of Kafka.
 //!
-//! * `threads::run` starts a thread with an executor on every selected core. [`sim::start`] starts the same shards in a
+//! * `threads::run` starts a thread with an executor on every selected core. `sim::start` starts the same shards in a
 //!   simulated node. Both give each shard a [`ShardContext`].
 //! * [`Mesh`]: calls and events between shards, over bounded queues. Credits prevent a deadlock of two shards that flood
 //!   each other.
@@ -22,6 +22,7 @@ mod panics;
 mod quota;
 mod shutdown;
 pub mod signals;
+#[cfg(feature = "sim")]
 pub mod sim;
 pub mod standard_error;
 #[cfg(feature = "uring")]

@@ -1,7 +1,6 @@
 //! The request to stop, which all shards see, and the latch that it is built on.
 
-use crate::mesh::Host;
-use coreline_io::TaskGroup;
+use coreline_io::{Runtime, TaskGroup};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -92,7 +91,7 @@ struct Local {
 
 impl Shutdown {
     /// Starts a task on the shard of `runtime` that waits for `handle` and then wakes all waiting tasks of the shard.
-    pub(crate) fn start<R: Host>(runtime: &R, handle: ShutdownHandle) -> Self {
+    pub(crate) fn start(runtime: &Runtime, handle: ShutdownHandle) -> Self {
         let local = Rc::new(Local::default());
         let (watched, waiting) = (handle.clone(), Rc::clone(&local));
         let _detached = runtime.spawn(TaskGroup::Requests, "shutdown-watch", async move {

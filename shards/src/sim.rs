@@ -5,8 +5,8 @@ use crate::context::{Running, ShardContext, run_main};
 use crate::mesh::link::{between_all, queue};
 use crate::mesh::{self, Delivery, MeshProtocol, RING_CAPACITY};
 use crate::shutdown::{Latch, Shutdown, ShutdownHandle};
-use coreline_io::sim::{SimNode, SimRuntime};
-use coreline_io::{JoinHandle, TaskGroup, Tasks};
+use coreline_io::sim::SimNode;
+use coreline_io::{JoinHandle, TaskGroup};
 
 /// Shards that run in a simulated node.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ impl<E> SimShards<E> {
 pub fn start<P, F, Fut, E>(node: &SimNode, shards: usize, main: F) -> SimShards<E>
 where
     P: MeshProtocol,
-    F: Fn(ShardContext<SimRuntime, P>) -> Fut + Clone + 'static,
+    F: Fn(ShardContext<P>) -> Fut + Clone + 'static,
     Fut: Future<Output = Result<(), E>> + 'static,
     E: 'static,
 {
@@ -59,7 +59,7 @@ where
         let mesh = mesh::start(&runtime, shard, links, Delivery::Delayed);
         let shutdown = Shutdown::start(&runtime, shutdown.clone());
         let running = Running { holder: holder.clone(), all_returned: all_returned.clone() };
-        let ctx = ShardContext::<_, P> { shard, shards, runtime: runtime.clone(), mesh, shutdown };
+        let ctx = ShardContext::<P> { shard, shards, runtime: runtime.clone(), mesh, shutdown };
         mains.push(runtime.spawn(TaskGroup::Requests, "shard-main", run_main(ctx, running, main.clone())));
     }
     SimShards { shutdown, mains }

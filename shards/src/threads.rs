@@ -15,9 +15,9 @@ use crate::{CoreError, CoreSelection, ShardId, mesh, signals};
 use core_affinity::CoreId;
 use coreline_io::blocking::with_thread_advice;
 use coreline_io::epoll::EpollRuntime;
-use coreline_io::linux::{Backend, DurableWrites, LinuxOptions, LinuxRuntime, io_memory_per_shard};
+use coreline_io::linux::{Backend, DurableWrites, LinuxOptions, io_memory_per_shard};
 use coreline_io::uring::UringRuntime;
-use coreline_io::{file_system, kernel};
+use coreline_io::{Runtime, file_system, kernel};
 use futures_util::future::LocalBoxFuture;
 use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
 use std::sync::mpsc;
@@ -128,7 +128,7 @@ pub enum ShardsError<E> {
 pub fn run<P, F, Fut, E>(options: ShardsOptions, main: F) -> Result<(), ShardsError<E>>
 where
     P: MeshProtocol,
-    F: Fn(ShardContext<LinuxRuntime, P>) -> Fut + Send + Clone + 'static,
+    F: Fn(ShardContext<P>) -> Fut + Send + Clone + 'static,
     Fut: Future<Output = Result<(), E>> + 'static,
     E: Send + 'static,
 {
@@ -249,12 +249,12 @@ impl Executor {
 
     /// Runs `main` to its end, then drops all tasks: listening sockets that they hold must not outlive the shard. The
     /// future is boxed so that it is compiled once, not once for each executor.
-    fn run<T>(self, options: LinuxOptions, main: impl FnOnce(LinuxRuntime) -> LocalBoxFuture<'static, T>) -> T {
+    fn run<T>(self, options: LinuxOptions, main: impl FnOnce(Runtime) -> LocalBoxFuture<'static, T>) -> T {
         match self {
             Self::Uring(executor, durable) => {
                 let (result, has_ended) = executor.run(async {
                     let runtime = UringRuntime::new(options, *durable);
-                    let result = runtime.attend(main(LinuxRuntime::Uring(runtime.clone()))).await;
+                    let result = runtime.attend(main(runtime.clone().into())).await;
                     (result, runtime.finish().await)
                 });
                 if !has_ended {
@@ -263,7 +263,7 @@ impl Executor {
                 }
                 result
             }
-            Self::Epoll(runtime) => runtime.block_on(main(LinuxRuntime::Epoll(runtime.clone()))),
+            Self::Epoll(runtime) => runtime.block_on(main(runtime.clone().into())),
         }
     }
 }
@@ -291,7 +291,7 @@ fn glommio_executor(
 }
 
 async fn shard_main<P, F, Fut, E>(
-    runtime: LinuxRuntime,
+    runtime: Runtime,
     shard: ShardId,
     ends: Vec<Option<Ends<P>>>,
     running: Running,
@@ -300,7 +300,7 @@ async fn shard_main<P, F, Fut, E>(
 ) -> Result<(), E>
 where
     P: MeshProtocol,
-    F: Fn(ShardContext<LinuxRuntime, P>) -> Fut,
+    F: Fn(ShardContext<P>) -> Fut,
     Fut: Future<Output = Result<(), E>>,
 {
     let shards = ends.len();

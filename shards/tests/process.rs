@@ -1,7 +1,7 @@
 //! Tests that need a separate process: a panic ends it, and signals stop it. The test binary starts itself for this.
 #![cfg(feature = "uring")]
 
-use coreline_io::{Clock, TaskGroup, Tasks};
+use coreline_io::TaskGroup;
 use coreline_shards::threads::{ShardsOptions, run};
 use coreline_shards::{CoreSelection, MeshProtocol, install_panic_hook, signals};
 use std::io::{BufRead, BufReader, Read};

@@ -3,7 +3,7 @@
 mod common;
 
 use common::{Ctx, Event, Handler, Outcome, Request, TestMesh};
-use coreline_io::sim::{SimOptions, SimRuntime, SimWorld, seeds};
+use coreline_io::sim::{SimOptions, SimWorld, seeds};
 use coreline_shards::mesh::CALL_CREDITS;
 use coreline_shards::{MeshHandler, ReplyTo, ShardId, sim};
 use std::rc::Rc;
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 fn run<F, Fut>(seed: u64, shards: usize, main: F) -> u64
 where
-    F: Fn(Ctx<SimRuntime>) -> Fut + Clone + 'static,
+    F: Fn(Ctx) -> Fut + Clone + 'static,
     Fut: Future<Output = Outcome> + 'static,
 {
     let world = SimWorld::new(seed, SimOptions::default());
@@ -138,9 +138,9 @@ fn the_same_seed_gives_the_same_run() {
 
 /// A handler that owns a handle of the mesh, which owns the handler, as in the real broker.
 struct OwnsMesh {
-    _ctx: Ctx<SimRuntime>,
+    _ctx: Ctx,
     _witness: Arc<()>,
-    inner: Rc<Handler<SimRuntime>>,
+    inner: Rc<Handler>,
 }
 
 impl MeshHandler<TestMesh> for OwnsMesh {
@@ -161,7 +161,7 @@ fn a_crash_under_load_frees_all_shards() {
         let alive = Arc::new(());
         for _ in 0..3 {
             let witness = Arc::clone(&alive);
-            let main = move |ctx: Ctx<SimRuntime>| {
+            let main = move |ctx: Ctx| {
                 let inner = Handler::new(&ctx);
                 let handler = OwnsMesh { _ctx: ctx.clone(), _witness: Arc::clone(&witness), inner };
                 async move {

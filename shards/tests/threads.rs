@@ -4,8 +4,8 @@
 mod common;
 
 use common::{Ctx, Handler, Outcome, Request, TestMesh};
-use coreline_io::linux::{Backend, LinuxRuntime};
-use coreline_io::{Clock, ListenOptions, Listener, Meter, Net};
+use coreline_io::ListenOptions;
+use coreline_io::linux::Backend;
 use coreline_shards::threads::{ShardsError, ShardsOptions, run};
 use coreline_shards::{CoreError, CoreSelection, ShardId};
 use std::backtrace::Backtrace;
@@ -39,7 +39,7 @@ fn options(least: usize) -> Vec<ShardsOptions> {
 
 fn check<F, Fut>(least: usize, main: F)
 where
-    F: Fn(Ctx<LinuxRuntime>) -> Fut + Send + Clone + 'static,
+    F: Fn(Ctx) -> Fut + Send + Clone + 'static,
     Fut: Future<Output = Outcome> + 'static,
 {
     for options in options(least) {
@@ -172,7 +172,7 @@ fn an_invalid_selection_of_cores_is_an_error() {
 
 #[test]
 fn the_threads_of_shards_have_names() {
-    check(1, |ctx: Ctx<LinuxRuntime>| async move {
+    check(1, |ctx: Ctx| async move {
         assert_eq!(std::thread::current().name(), Some(format!("coreline-shard-{}", ctx.shard).as_str()));
         let (stalls, longest) = ctx.runtime.stalled();
         assert_eq!(stalls == 0, longest.is_zero());

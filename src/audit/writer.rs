@@ -13,7 +13,7 @@ use coreline_config::BrokerConfig;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::batch::{BatchBuilder, Compression};
 use coreline_formats::protocol::topic_name::AUDIT_TOPIC;
-use coreline_io::{Clock, Entropy, Runtime, Tasks};
+use coreline_io::Runtime;
 use coreline_jobs::{Job, Jobs, Kind};
 use futures_util::future::select;
 use std::pin::pin;
@@ -38,11 +38,8 @@ const FOR_CONTROLLER: &str = "check that the controller reaches the inter-broker
 
 /// The way from a node to the topic.
 pub trait Destination {
-    /// The backend of the shard.
-    type Runtime: Runtime;
-
     /// Returns the clock and the randomness of the shard.
-    fn runtime(&self) -> &Self::Runtime;
+    fn runtime(&self) -> &Runtime;
 
     /// Returns the newest metadata.
     fn image(&self) -> Arc<ClusterImage>;

@@ -18,7 +18,6 @@ use coreline_cluster::controller::records::encode_image;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_config::tiering::{OBJECT_BYTES, is_enabled};
 use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
-use coreline_io::Runtime;
 use futures_util::future::join_all;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -112,7 +111,7 @@ impl Known {
     }
 }
 
-impl<R: Runtime> Driver<R> {
+impl Driver {
     /// Makes one attempt.
     pub(crate) async fn back_up(&self, mode: Mode) -> Result<Outcome, BackupError> {
         let head = self.claim().await?;

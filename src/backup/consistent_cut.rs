@@ -101,7 +101,7 @@ impl<'a> Participants<'a> {
     }
 }
 
-pub(crate) async fn take<R: Runtime>(rt: &R, all: &mut Participants<'_>) -> Result<Cut, String> {
+pub(crate) async fn take(rt: &Runtime, all: &mut Participants<'_>) -> Result<Cut, String> {
     let (cluster, is_strict) = (all.cluster, all.mode == Mode::Strict);
     // No commit should wait for an attempt that is certain to fail.
     let image = cluster.image();

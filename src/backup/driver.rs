@@ -68,8 +68,8 @@ pub struct Schedule {
 }
 
 /// Takes the backups while [`Cluster::drives`]. It lives as long as its shard.
-pub struct Driver<R: Runtime> {
-    pub(crate) rt: R,
+pub struct Driver {
+    pub(crate) rt: Runtime,
     pub(crate) archive: Archive,
     pub(crate) cluster: Rc<dyn Cluster>,
     pub(crate) schedule: Schedule,
@@ -92,15 +92,15 @@ pub struct Driver<R: Runtime> {
     job: Job,
 }
 
-impl<R: Runtime> std::fmt::Debug for Driver<R> {
+impl std::fmt::Debug for Driver {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Driver").field("latest_ms", &self.latest_ms).finish_non_exhaustive()
     }
 }
 
-impl<R: Runtime> Driver<R> {
+impl Driver {
     /// Creates a driver, without a request.
-    pub fn new(rt: R, archive: Archive, cluster: Rc<dyn Cluster>, schedule: Schedule, job: Job) -> Self {
+    pub fn new(rt: Runtime, archive: Archive, cluster: Rc<dyn Cluster>, schedule: Schedule, job: Job) -> Self {
         let (known, findings, scans, claimed_version, wanted, renewals, failure, latest_ms, failures, long_attempts) =
             Default::default();
         Self {

@@ -25,7 +25,7 @@ use bytes::Bytes;
 use coreline_config::tiering::UPLOADS_MAX;
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::batch;
-use coreline_io::{Monotonic, Runtime};
+use coreline_io::Monotonic;
 use futures_util::{StreamExt, stream};
 use std::ops::Range;
 use std::rc::Rc;
@@ -57,7 +57,7 @@ pub(crate) struct Batches {
     overlaps: bool,
 }
 
-impl<R: Runtime> Worker<R> {
+impl Worker {
     pub(crate) async fn copy_all(&self, rules: Rules, tasks: &[Task], report: &mut Report) {
         let (deadline, uploads) = (self.rt.now().plus(TURN), Uploads::new(rules));
         let own = tasks.iter().filter(|task| self.session.borrow().measured.contains_key(&task.id));

@@ -5,7 +5,6 @@ use crate::driver::Driver;
 use crate::format::{Latest, seal, unseal};
 use bytes::Bytes;
 use coreline_formats::ids::TopicId;
-use coreline_io::Runtime;
 use serde::{Deserialize, Serialize};
 
 pub(crate) const INQUIRY: &[u8; 4] = b"CBQ1";
@@ -82,7 +81,7 @@ impl BackupState {
     }
 }
 
-impl<R: Runtime> Driver<R> {
+impl Driver {
     /// Responds to an operator.
     pub fn inquire(&self, inquiry: Inquiry) -> BackupState {
         let now_ms = self.rt.wall_ms();

@@ -7,12 +7,11 @@ use crate::messages::Task;
 use crate::packs::Uploads;
 use crate::shard_steps::Worker;
 use bytes::Bytes;
-use coreline_io::Runtime;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 const DOWNLOADS_AT_ONCE: usize = 4;
 
-impl<R: Runtime> Worker<R> {
+impl Worker {
     /// Replaces some chunks of a chain with one. Returns false if one of them turns out to be missing or corrupt.
     pub(crate) async fn merge(
         &self,

@@ -14,7 +14,6 @@ use crate::format::{Chain, Chunk, Name, PackKind};
 use crate::merge_rules::Rules;
 use crate::shard_steps::Worker;
 use bytes::Bytes;
-use coreline_io::Runtime;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
@@ -45,7 +44,7 @@ impl Uploads {
     }
 }
 
-impl<R: Runtime> Worker<R> {
+impl Worker {
     /// Uploads the `parts` of a chunk, or adds them to a `pack` if they are small. Returns the chunk with its place.
     pub(crate) async fn upload(
         &self,

@@ -29,8 +29,8 @@ pub(crate) struct Session {
 }
 
 /// Serves the calls of the driver on one shard. It lives as long as the shard.
-pub struct Worker<R: Runtime> {
-    pub(crate) rt: R,
+pub struct Worker {
+    pub(crate) rt: Runtime,
     pub(crate) archive: Archive,
     pub(crate) local: Rc<dyn Local>,
     /// The size at which a chunk is complete.
@@ -40,15 +40,15 @@ pub struct Worker<R: Runtime> {
     pub(crate) released: Notify,
 }
 
-impl<R: Runtime> std::fmt::Debug for Worker<R> {
+impl std::fmt::Debug for Worker {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Worker").field("held_until", &self.held_until).finish_non_exhaustive()
     }
 }
 
-impl<R: Runtime> Worker<R> {
+impl Worker {
     /// Creates the worker of a shard.
-    pub fn new(rt: R, archive: Archive, local: Rc<dyn Local>) -> Self {
+    pub fn new(rt: Runtime, archive: Archive, local: Rc<dyn Local>) -> Self {
         let (session, held_until, released) = Default::default();
         Self { rt, archive, local, chunk_bytes: OBJECT_BYTES as u64, session, held_until, released }
     }

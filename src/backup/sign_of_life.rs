@@ -12,11 +12,10 @@
 use crate::driver::Driver;
 use crate::error::BackupError;
 use crate::format::Head;
-use coreline_io::Runtime;
 use futures_util::future::{Either, select};
 use std::pin::pin;
 
-impl<R: Runtime> Driver<R> {
+impl Driver {
     /// Does a part of an attempt that does not write the head, and refreshes the head meanwhile. No refresh is under way afterwards.
     pub(crate) async fn showing_life<T>(&self, attempt: u64, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);

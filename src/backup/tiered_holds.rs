@@ -12,7 +12,6 @@ use crate::messages::Step;
 use crate::transaction_hold::HOLD_MAX;
 use coreline_cluster::backup_holds::Holds;
 use coreline_formats::ids::{PartitionId, TopicId};
-use coreline_io::Runtime;
 use std::collections::BTreeMap;
 
 /// How many indexes are read after one backup.
@@ -45,7 +44,7 @@ pub(crate) struct Scans {
     next: Option<Scan>,
 }
 
-impl<R: Runtime> Driver<R> {
+impl Driver {
     /// Continues a scan. Returns true if it has all points.
     async fn scan(&self, scan: &mut Scan, kept: &Kept, reads: &mut usize) -> Result<bool, BackupError> {
         let through = scan.through;

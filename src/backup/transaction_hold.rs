@@ -2,7 +2,6 @@
 
 use crate::messages::Quiet;
 use crate::shard_steps::Worker;
-use coreline_io::Runtime;
 use futures_util::future::select;
 use std::pin::pin;
 use std::time::Duration;
@@ -11,7 +10,7 @@ use std::time::Duration;
 pub(crate) const HOLD_MAX: Duration = Duration::from_secs(2);
 const DRAIN_POLL: Duration = Duration::from_millis(1);
 
-impl<R: Runtime> Worker<R> {
+impl Worker {
     /// Waits until an EndTxn request may continue.
     pub async fn admit_commit(&self) {
         if let Some(until) = self.held_until.get() {

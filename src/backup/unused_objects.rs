@@ -16,7 +16,7 @@ use crate::error::BackupError;
 use crate::format::{Chunk, Name, PACKS_FROM, SUBFOLDER_ATTEMPTS, SUBFOLDERS_FROM, subfolder_of};
 use crate::kept::Kept;
 use coreline_formats::ids::TopicId;
-use coreline_io::{Monotonic, Runtime};
+use coreline_io::Monotonic;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -99,7 +99,7 @@ impl Findings {
     }
 }
 
-impl<R: Runtime> Driver<R> {
+impl Driver {
     /// Lists all objects that were written after the attempt `checked` and up to `attempt`, and some older ones.
     pub(crate) async fn list(&self, checked: u64, attempt: u64) -> Result<Listing, BackupError> {
         let (newest, mut listing) = (subfolder_of(checked.saturating_add(1)), Listing::default());

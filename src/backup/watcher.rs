@@ -18,8 +18,8 @@ const PAUSE_MIN: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// Reads the head unless [`Cluster::drives`]. One shard of each broker has one while backups are enabled.
-pub struct Watcher<R: Runtime> {
-    rt: R,
+pub struct Watcher {
+    rt: Runtime,
     archive: Archive,
     cluster: Rc<dyn Cluster>,
     interval: Duration,
@@ -28,15 +28,15 @@ pub struct Watcher<R: Runtime> {
     job: Job,
 }
 
-impl<R: Runtime> std::fmt::Debug for Watcher<R> {
+impl std::fmt::Debug for Watcher {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Watcher").field("latest_ms", &self.latest_ms).finish_non_exhaustive()
     }
 }
 
-impl<R: Runtime> Watcher<R> {
+impl Watcher {
     /// Creates a watcher of backups at this `interval`, without a request.
-    pub fn new(rt: R, archive: Archive, cluster: Rc<dyn Cluster>, interval: Duration, job: Job) -> Self {
+    pub fn new(rt: Runtime, archive: Archive, cluster: Rc<dyn Cluster>, interval: Duration, job: Job) -> Self {
         let job = job.with_patience(2 * interval + PATIENCE);
         Self { rt, archive, cluster, interval, latest_ms: Cell::new(None), job }
     }

@@ -5,7 +5,6 @@ use super::cores::core_brokers::{CORES_LISTENER, CoreBrokers};
 use coreline_cluster::controller::{ClusterImage, PartitionImage};
 use coreline_config::{Endpoint, ListenerId};
 use coreline_formats::ids::BrokerId;
-use coreline_io::Runtime;
 
 /// A broker that clients see.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +19,7 @@ pub struct AdvertisedBroker {
     pub rack: Option<String>,
 }
 
-impl<R: Runtime> Shard<R> {
+impl Shard {
     /// Returns the brokers that have a listener of this name, as its clients see them: either the fenced ones or those
     /// that serve clients.
     pub fn advertised_brokers(

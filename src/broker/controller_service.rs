@@ -41,9 +41,9 @@ fn encode_response(request: &Request, [first, second]: [Bytes; 2]) -> ResponseFr
 
 /// Handles the requests of a controller listener.
 #[derive(Debug)]
-pub(super) struct ControllerService<R: Runtime> {
-    runtime: R,
-    controller: Rc<Controller<R>>,
+pub(super) struct ControllerService {
+    runtime: Runtime,
+    controller: Rc<Controller>,
     /// The request of a tool that is being handled. The log names its client.
     current_request: CurrentRequest,
     names_clients: Cell<bool>,
@@ -53,10 +53,10 @@ pub(super) struct ControllerService<R: Runtime> {
     audit: Option<Recorder>,
 }
 
-impl<R: Runtime> ControllerService<R> {
+impl ControllerService {
     pub(super) fn new(
-        runtime: R,
-        controller: Rc<Controller<R>>,
+        runtime: Runtime,
+        controller: Rc<Controller>,
         metrics_page: PageSource,
         meters: Rc<Meters>,
         audit: Option<Recorder>,
@@ -127,7 +127,7 @@ impl<R: Runtime> ControllerService<R> {
     }
 }
 
-impl<R: Runtime> Service for ControllerService<R> {
+impl Service for ControllerService {
     type SessionState = ();
 
     const GROUP: TaskGroup = TaskGroup::Cluster;
@@ -192,7 +192,7 @@ mod tests {
     use crate::server::tests::{config, start_node};
     use coreline_config::{BrokerConfig, Endpoint, Listener};
     use coreline_formats::protocol::codec::text;
-    use coreline_io::sim::{SimOptions, SimRuntime, SimWorld};
+    use coreline_io::sim::{SimOptions, SimWorld};
     use coreline_shards::Blocking;
     use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
     use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -210,7 +210,7 @@ mod tests {
 
     /// A tool on another machine.
     struct Tool {
-        peers: Rc<Peers<SimRuntime>>,
+        peers: Rc<Peers>,
     }
 
     impl Tool {

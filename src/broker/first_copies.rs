@@ -51,7 +51,7 @@ impl FirstCopies {
     /// The note is not durable yet. The log must not fetch anything, or a restart would make it look complete.
     pub(crate) async fn follows_from(
         &self,
-        rt: &impl Runtime,
+        rt: &Runtime,
         image: &ClusterImage,
         id: PartitionId,
         end: Offset,
@@ -74,7 +74,7 @@ impl FirstCopies {
     }
 
     /// Forgets a replica that is in sync, or has left the node.
-    pub(crate) fn forget(&self, rt: &impl Runtime, id: PartitionId) {
+    pub(crate) fn forget(&self, rt: &Runtime, id: PartitionId) {
         let was_there = self.list().ids.remove(&id);
         if was_there {
             self.save_later(rt);
@@ -87,7 +87,7 @@ impl FirstCopies {
     }
 
     /// Reads the file at the first call.
-    pub(crate) async fn load(&self, rt: &impl Runtime, image: &ClusterImage) {
+    pub(crate) async fn load(&self, rt: &Runtime, image: &ClusterImage) {
         let mut is_read = self.file.lock().await;
         if *is_read {
             return;
@@ -113,7 +113,7 @@ impl FirstCopies {
     }
 
     /// Writes the file if the list has changed. The caller holds its lock, so one write serves all callers that wait for that.
-    async fn save(&self, rt: &impl Runtime) -> Result<(), String> {
+    async fn save(&self, rt: &Runtime) -> Result<(), String> {
         if !std::mem::take(&mut self.list().is_unsaved) {
             return Ok(());
         }
@@ -127,7 +127,7 @@ impl FirstCopies {
     }
 
     /// Has the file written in the background, until that succeeds.
-    fn save_later(&self, rt: &impl Runtime) {
+    fn save_later(&self, rt: &Runtime) {
         {
             let mut list = self.list();
             list.is_unsaved = true;

@@ -26,7 +26,7 @@ use coreline_formats::log::schema_ids::KnownSchemas;
 use coreline_formats::protocol::forward::{ForwardRequest, ForwardResponse, WITH_GROUPS};
 use coreline_formats::protocol::frame::SIZE_LEN;
 use coreline_formats::protocol::{ApiKey, Request, ResponseFrame};
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use coreline_monitoring::metrics::http::{Reader, Resource};
 use coreline_security::{Identity, Rights};
 use flume::{Receiver, Sender, TrySendError, bounded};
@@ -256,12 +256,7 @@ impl HttpLinkToCores {
     }
 
     /// Handles requests until the future is dropped. Each core does this, and who is free takes the next request.
-    pub(super) async fn serve<R: Runtime>(
-        self,
-        handlers: Rc<Handlers<R>>,
-        security: Arc<ServerSecurity>,
-        memory: RequestMemory,
-    ) {
+    pub(super) async fn serve(self, handlers: Rc<Handlers>, security: Arc<ServerSecurity>, memory: RequestMemory) {
         loop {
             let (request, reply) = self.next_request().await;
             let (handlers, security, memory) = (Rc::clone(&handlers), Arc::clone(&security), memory.clone());
@@ -279,8 +274,8 @@ impl HttpLinkToCores {
 }
 
 /// Has a request answered by the broker that must do it.
-pub(super) async fn answer_one<R: Runtime>(
-    handlers: &Handlers<R>,
+pub(super) async fn answer_one(
+    handlers: &Handlers,
     security: &ServerSecurity,
     memory: &RequestMemory,
     request: LocalRequest,
@@ -294,8 +289,8 @@ pub(super) async fn answer_one<R: Runtime>(
 
 /// Does the same for a request that counts towards quotas. This node counts it even if another broker answers, because only
 /// this node can make the HTTP client wait.
-async fn answer_metered<R: Runtime>(
-    handlers: &Handlers<R>,
+async fn answer_metered(
+    handlers: &Handlers,
     security: &ServerSecurity,
     memory: &RequestMemory,
     request: LocalRequest,
@@ -331,8 +326,8 @@ async fn answer_metered<R: Runtime>(
     Ok(Metered { response, throttle: usage.wait().map_or(Duration::ZERO, |(_, wait)| wait) })
 }
 
-async fn answer_here<R: Runtime>(
-    handlers: &Handlers<R>,
+async fn answer_here(
+    handlers: &Handlers,
     security: &ServerSecurity,
     memory: &RequestMemory,
     request: LocalRequest,
@@ -349,7 +344,7 @@ async fn answer_here<R: Runtime>(
 
 /// Returns the address of another broker that is registered with `host:port`; `None` for this one. Nobody else is ever
 /// connected to, whatever the text is.
-fn other_broker<R: Runtime>(shard: &Shard<R>, to: &str) -> Option<Endpoint> {
+fn other_broker(shard: &Shard, to: &str) -> Option<Endpoint> {
     let (image, here) = (shard.image(), shard.node_id());
     let listener = &shard.config.listeners.get(shard.config.registered_listener.0)?.name;
     // An IPv6 address may stand in brackets.
@@ -362,7 +357,7 @@ fn other_broker<R: Runtime>(shard: &Shard<R>, to: &str) -> Option<Endpoint> {
 }
 
 /// Has another broker answer a request.
-async fn forward<R: Runtime>(shard: &Shard<R>, broker: &Endpoint, request: LocalRequest) -> Answer {
+async fn forward(shard: &Shard, broker: &Endpoint, request: LocalRequest) -> Answer {
     let LocalRequest { asker, frame, within, .. } = request;
     let (mut request, mut version) = (ForwardRequest { request: frame, ..ForwardRequest::default() }, 0);
     if let Asker::User { principal, address, groups } = asker {

@@ -4,7 +4,7 @@
 //! order of its arrival.
 
 use coreline_io::sync::Semaphore;
-use coreline_io::{Blocking, Clock};
+use coreline_io::{Blocking, Runtime};
 use coreline_security::time_quota::TimeQuota;
 use std::any::Any;
 use std::rc::Rc;
@@ -31,7 +31,7 @@ impl LongWork {
     /// Returns the result of `work`. Its time counts towards `quota`, as if it had held the core.
     pub async fn run<T: Send + 'static>(
         &self,
-        clock: &impl Clock,
+        clock: &Runtime,
         quota: TimeQuota,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> T {
@@ -45,7 +45,7 @@ impl LongWork {
         self.turn.try_acquire(1).expect("no work runs")
     }
 
-    async fn run_any(&self, clock: &impl Clock, quota: TimeQuota, job: Box<dyn FnOnce() -> Output + Send>) -> Output {
+    async fn run_any(&self, clock: &Runtime, quota: TimeQuota, job: Box<dyn FnOnce() -> Output + Send>) -> Output {
         let _turn = self.turn.acquire(1).await;
         let (output, took) = self.helpers.run_timed(job).await.expect("a panic ends the process");
         let now = clock.now().nanos;

@@ -12,7 +12,7 @@ use super::security::ServerSecurity;
 use coreline_audit::Recorder;
 use coreline_cluster::controller::NamedAddress;
 use coreline_config::{BrokerConfig, ConnectionRules, ListenerId, ListenerRules};
-use coreline_io::{Listener as _, Runtime, TaskGroup};
+use coreline_io::{Runtime, TaskGroup};
 use coreline_security::settings::ListenerSecurity;
 use coreline_shards::ShardId;
 use std::rc::Rc;
@@ -27,11 +27,11 @@ const REQUEST_BYTES: usize = 1 << 30;
 
 /// Opens the controller listener, if the node has one. It serves other nodes until this one stops. Returns where the
 /// listener expects the metrics of the node.
-pub(super) async fn serve_nodes<R: Runtime>(
-    runtime: &R,
+pub(super) async fn serve_nodes(
+    runtime: &Runtime,
     shard: ShardId,
     config: &BrokerConfig,
-    controller: &Rc<Controller<R>>,
+    controller: &Rc<Controller>,
     (security, meters): (Arc<ServerSecurity>, Rc<Meters>),
     audit: Option<Recorder>,
 ) -> Result<PageSource, Refused> {

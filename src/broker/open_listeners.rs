@@ -5,7 +5,7 @@ use super::cores::core_brokers::{CORES_LISTENER, CoreBrokers};
 use super::fatal::ExitReason;
 use super::net::listener::OpenListener;
 use coreline_config::{BrokerConfig, Endpoint, ListenerId};
-use coreline_io::{IoError, IoErrorKind, ListenOptions, Listener as _, Runtime};
+use coreline_io::{IoError, IoErrorKind, ListenOptions, Listener, Runtime};
 use coreline_shards::ShardId;
 use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
 
@@ -14,7 +14,7 @@ pub(super) type Refused = (ExitReason, String);
 
 /// Binds each address once without sharing, to make sure that no other process uses it. Returns the port of each listener,
 /// which the system chooses if the configured port is 0.
-pub(super) async fn probe_ports<R: Runtime>(runtime: &R, config: &BrokerConfig) -> Result<Vec<u16>, Refused> {
+pub(super) async fn probe_ports(runtime: &Runtime, config: &BrokerConfig) -> Result<Vec<u16>, Refused> {
     let options = ListenOptions { reuse_port: false, backlog: 1 };
     let (mut ports, mut held) = (Vec::with_capacity(config.listeners.len()), Vec::new());
     for listener in &config.listeners {
@@ -30,12 +30,12 @@ pub(super) async fn probe_ports<R: Runtime>(runtime: &R, config: &BrokerConfig) 
 }
 
 /// Opens the listeners of one shard on the ports that [`probe_ports`] has returned.
-pub(super) async fn open_listeners<R: Runtime>(
-    runtime: &R,
+pub(super) async fn open_listeners(
+    runtime: &Runtime,
     config: &BrokerConfig,
     ports: &[u16],
     core: (ShardId, Option<&CoreBrokers>),
-) -> Result<Vec<OpenListener<R::Listener>>, Refused> {
+) -> Result<Vec<OpenListener>, Refused> {
     let options = |reuse_port| ListenOptions { reuse_port, backlog: config.listen_backlog };
     let mut open = Vec::with_capacity(ports.len() + 1);
     for (id, (listener, port)) in config.listeners.iter().zip(ports).enumerate() {
@@ -56,10 +56,10 @@ pub(super) async fn open_listeners<R: Runtime>(
 }
 
 /// Opens the listener for other nodes, if the configuration has one. Only the controller's shard does.
-pub(super) async fn open_controller_listener<R: Runtime>(
-    runtime: &R,
+pub(super) async fn open_controller_listener(
+    runtime: &Runtime,
     config: &BrokerConfig,
-) -> Result<Option<R::Listener>, Refused> {
+) -> Result<Option<Listener>, Refused> {
     let Some(listener) = &config.quorum.listener else { return Ok(None) };
     let wanted = resolve("listeners", &listener.address.host, listener.address.port)?;
     let options = ListenOptions { reuse_port: false, backlog: config.listen_backlog };

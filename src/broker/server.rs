@@ -60,8 +60,8 @@ use super::self_test;
 use super::shard::Shard;
 use coreline_cluster::controller::{ClusterImage, NamedAddress, required_levels};
 use coreline_config::{BrokerConfig, Endpoint, Listener, ListenerId};
+use coreline_io::TaskGroup;
 use coreline_io::sync::{OneshotReceiver, OneshotSender, oneshot};
-use coreline_io::{Runtime, TaskGroup};
 use coreline_shards::{ShardContext, ShardId};
 use error::{command_error, controller_error, data_dir_error, store_error};
 use futures_util::future::LocalBoxFuture;
@@ -77,7 +77,7 @@ use std::time::Duration;
 ///
 /// # Errors
 /// The node cannot start, or this shard's log cannot be flushed when the node stops. All shards stop then.
-pub async fn run_shard<R: Runtime>(ctx: ShardContext<R, BrokerMesh>, node: Node) -> Result<(), ServerError> {
+pub async fn run_shard(ctx: ShardContext<BrokerMesh>, node: Node) -> Result<(), ServerError> {
     let (router, started, served) = MeshRouter::new(ctx.runtime.clone());
     ctx.mesh.serve(router.clone());
     if ctx.shard == ShardId(0) {
@@ -88,10 +88,7 @@ pub async fn run_shard<R: Runtime>(ctx: ShardContext<R, BrokerMesh>, node: Node)
 }
 
 /// Opens the data directory and the metadata in it. From then on, other nodes are answered.
-async fn open_metadata<R: Runtime>(
-    ctx: &ShardContext<R, BrokerMesh>,
-    node: &Node,
-) -> Result<(Rc<Controller<R>>, Observed<R>), ServerError> {
+async fn open_metadata(ctx: &ShardContext<BrokerMesh>, node: &Node) -> Result<(Rc<Controller>, Observed), ServerError> {
     let (rt, config) = (&ctx.runtime, &node.config);
     // First of all: until then, health checks report that core 0 does not respond.
     let observed = start_endpoint(ctx, node);
@@ -127,11 +124,7 @@ async fn open_metadata<R: Runtime>(
 }
 
 /// Runs shard 0, which starts the others.
-async fn run_first<R: Runtime>(
-    ctx: ShardContext<R, BrokerMesh>,
-    node: Node,
-    router: &Rc<MeshRouter<R>>,
-) -> Result<(), ServerError> {
+async fn run_first(ctx: ShardContext<BrokerMesh>, node: Node, router: &Rc<MeshRouter>) -> Result<(), ServerError> {
     let rt = &ctx.runtime;
     let config = &node.config;
     let (controller, observed) = open_metadata(&ctx, &node).await?;
@@ -230,13 +223,13 @@ async fn run_first<R: Runtime>(
 }
 
 /// Has all shards open their logs. Returns the handlers of this one; `None` if the node was asked to stop meanwhile.
-async fn open_on_all<R: Runtime>(
-    ctx: &ShardContext<R, BrokerMesh>,
+async fn open_on_all(
+    ctx: &ShardContext<BrokerMesh>,
     node: &Node,
-    router: &MeshRouter<R>,
+    router: &MeshRouter,
     (controller, image): (ControllerHandle, Arc<ClusterImage>),
     ports: &[u16],
-) -> Result<Option<Rc<Handlers<R>>>, ServerError> {
+) -> Result<Option<Rc<Handlers>>, ServerError> {
     let mut starting = Vec::new();
     for other in ShardId::all(ctx.shards).skip(1) {
         let Ok(permit) = ctx.mesh.reserve(other).await else { return stopped_early(ctx).map(|()| None) };
@@ -259,12 +252,12 @@ async fn open_on_all<R: Runtime>(
 }
 
 /// Reports that the node is ready, and serves clients until it is asked to stop.
-async fn serve_clients<R: Runtime>(
-    ctx: &ShardContext<R, BrokerMesh>,
+async fn serve_clients(
+    ctx: &ShardContext<BrokerMesh>,
     node: &Node,
-    (controller, observed): (&Rc<Controller<R>>, &Observed<R>),
-    handlers: Rc<Handlers<R>>,
-    listeners: Vec<OpenListener<R::Listener>>,
+    (controller, observed): (&Rc<Controller>, &Observed),
+    handlers: Rc<Handlers>,
+    listeners: Vec<OpenListener>,
     arrivals: Rc<Arrivals>,
 ) {
     let (rt, shard) = (&ctx.runtime, Rc::clone(handlers.shard()));
@@ -304,11 +297,11 @@ async fn serve_clients<R: Runtime>(
 }
 
 /// Runs a node that only votes on the metadata, until it is asked to stop.
-async fn run_controller<R: Runtime>(
-    ctx: &ShardContext<R, BrokerMesh>,
+async fn run_controller(
+    ctx: &ShardContext<BrokerMesh>,
     node: &Node,
-    (controller, handle): (&Rc<Controller<R>>, ControllerHandle),
-    observed: &Observed<R>,
+    (controller, handle): (&Rc<Controller>, ControllerHandle),
+    observed: &Observed,
 ) -> Result<(), ServerError> {
     cluster_defaults::check_protections(&node.config, &handle.image())?;
     connect_http_side(node);
@@ -356,10 +349,10 @@ fn connect_http_side(node: &Node) {
 }
 
 /// Runs a shard other than shard 0.
-async fn run_other<R: Runtime>(
-    ctx: ShardContext<R, BrokerMesh>,
+async fn run_other(
+    ctx: ShardContext<BrokerMesh>,
     node: Node,
-    router: &Rc<MeshRouter<R>>,
+    router: &Rc<MeshRouter>,
     started: OneshotReceiver<Start>,
     served: OneshotReceiver<()>,
 ) -> Result<(), ServerError> {
@@ -382,12 +375,12 @@ async fn run_other<R: Runtime>(
 }
 
 /// Opens the log of a shard, then its listeners.
-async fn open_with_listeners<R: Runtime>(
-    ctx: &ShardContext<R, BrokerMesh>,
+async fn open_with_listeners(
+    ctx: &ShardContext<BrokerMesh>,
     node: &Node,
     handle: ControllerHandle,
     ports: &[u16],
-) -> Result<(Rc<Shard<R>>, Vec<OpenListener<R::Listener>>), ServerError> {
+) -> Result<(Rc<Shard>, Vec<OpenListener>), ServerError> {
     let shard = open(ctx, node, handle, ports).await?;
     let cores = (ctx.shard, shard.cores.as_ref());
     let listeners = open_listeners(&ctx.runtime, &node.config, ports, cores).await?;
@@ -399,11 +392,11 @@ async fn open_with_listeners<R: Runtime>(
 const FLUSH_AT_STOP: Duration = Duration::from_millis(1200);
 
 /// Accepts connections until the node stops.
-async fn accept<R: Runtime>(
-    ctx: &ShardContext<R, BrokerMesh>,
+async fn accept(
+    ctx: &ShardContext<BrokerMesh>,
     node: &Node,
-    handlers: Rc<Handlers<R>>,
-    listeners: Vec<OpenListener<R::Listener>>,
+    handlers: Rc<Handlers>,
+    listeners: Vec<OpenListener>,
     arrivals: Rc<Arrivals>,
 ) {
     let config = &node.config;
@@ -444,8 +437,8 @@ async fn accept<R: Runtime>(
 }
 
 /// Creates the mover of connections, or returns `None` if there is no other shard.
-fn connection_mover<R: Runtime>(
-    ctx: &ShardContext<R, BrokerMesh>,
+fn connection_mover(
+    ctx: &ShardContext<BrokerMesh>,
     node: &Node,
     arrivals: Rc<Arrivals>,
 ) -> Option<Rc<ConnectionMover>> {
@@ -465,12 +458,12 @@ fn connection_mover<R: Runtime>(
     Some(ConnectionMover::new(ctx.shard, rules, board, ctx.runtime.now(), arrivals, send))
 }
 
-async fn close<R: Runtime>(shard: &Rc<Shard<R>>) -> Result<(), ServerError> {
+async fn close(shard: &Rc<Shard>) -> Result<(), ServerError> {
     shard.store.shutdown_within(FLUSH_AT_STOP).await.map_err(|e| store_error(&e))
 }
 
 /// Waits for the future. Returns `None` if the node is asked to stop first.
-async fn unless_stopped<R, T>(ctx: &ShardContext<R, BrokerMesh>, future: impl Future<Output = T>) -> Option<T> {
+async fn unless_stopped<T>(ctx: &ShardContext<BrokerMesh>, future: impl Future<Output = T>) -> Option<T> {
     let stop = std::pin::pin!(ctx.shutdown.requested());
     match futures_util::future::select(std::pin::pin!(future), stop).await {
         futures_util::future::Either::Left((value, _)) => Some(value),
@@ -479,13 +472,13 @@ async fn unless_stopped<R, T>(ctx: &ShardContext<R, BrokerMesh>, future: impl Fu
 }
 
 /// Returns the function that reads what this node knows of the metadata quorum, for the metrics.
-fn read_quorum<R: Runtime>(controller: &Rc<Controller<R>>) -> ReadQuorum {
+fn read_quorum(controller: &Rc<Controller>) -> ReadQuorum {
     let controller = Rc::clone(controller);
     Box::new(move || controller.status())
 }
 
 /// Returns the function that gathers the report of this shard for the metrics.
-fn gather_report<R: Runtime>(handlers: Rc<Handlers<R>>) -> GatherReport {
+fn gather_report(handlers: Rc<Handlers>) -> GatherReport {
     Box::new(move || {
         let handlers = handlers.clone();
         Box::pin(async move { handlers.report().await })
@@ -493,14 +486,14 @@ fn gather_report<R: Runtime>(handlers: Rc<Handlers<R>>) -> GatherReport {
 }
 
 /// The endpoint for metrics and health checks of a node that runs. Dropping this ends it.
-struct Observed<R: Runtime> {
-    endpoint: Rc<MetricsEndpoint<R>>,
+struct Observed {
+    endpoint: Rc<MetricsEndpoint>,
     controller_listener: Rc<crate::metrics::Meters>,
     _end: OneshotSender<()>,
 }
 
 /// Starts the endpoint for metrics and health checks, if the node has a listener for it.
-fn start_endpoint<R: Runtime>(ctx: &ShardContext<R, BrokerMesh>, node: &Node) -> Observed<R> {
+fn start_endpoint(ctx: &ShardContext<BrokerMesh>, node: &Node) -> Observed {
     let (endpoint, (_end, ended)) =
         (MetricsEndpoint::new(ctx.runtime.clone(), node.helpers.clone(), node.process), oneshot::<()>());
     let has_listener = node.config.http_listener.is_some() || node.config.metrics_listener.is_some();
@@ -514,11 +507,7 @@ fn start_endpoint<R: Runtime>(ctx: &ShardContext<R, BrokerMesh>, node: &Node) ->
 }
 
 /// Records the addresses of this node for other nodes and their clients in the metadata.
-async fn register<R: Runtime>(
-    controller: &Controller<R>,
-    config: &BrokerConfig,
-    ports: &[u16],
-) -> Result<(), ServerError> {
+async fn register(controller: &Controller, config: &BrokerConfig, ports: &[u16]) -> Result<(), ServerError> {
     let advertised = |id: usize| config.advertised(ListenerId(id), ports[id]);
     let named = |(id, listener): (usize, &Listener)| {
         let Endpoint { host, port } = advertised(id);
@@ -530,7 +519,7 @@ async fn register<R: Runtime>(
 }
 
 /// Returns name and address of each listener of the configuration.
-fn addresses<L: coreline_io::Listener>(config: &BrokerConfig, open: &[OpenListener<L>]) -> Vec<(String, SocketAddr)> {
+fn addresses(config: &BrokerConfig, open: &[OpenListener]) -> Vec<(String, SocketAddr)> {
     config
         .listeners
         .iter()
@@ -540,7 +529,7 @@ fn addresses<L: coreline_io::Listener>(config: &BrokerConfig, open: &[OpenListen
 }
 
 /// Lets the other shards accept connections. Returns false if the node was asked to stop meanwhile.
-async fn serve_on_all<R: Runtime>(ctx: &ShardContext<R, BrokerMesh>) -> Result<bool, ServerError> {
+async fn serve_on_all(ctx: &ShardContext<BrokerMesh>) -> Result<bool, ServerError> {
     for other in ShardId::all(ctx.shards).skip(1) {
         if ctx.mesh.call(other, Request::Serve).await.is_err() {
             return stopped_early(ctx).map(|()| false);
@@ -550,7 +539,7 @@ async fn serve_on_all<R: Runtime>(ctx: &ShardContext<R, BrokerMesh>) -> Result<b
 }
 
 /// Returns the error that another shard has ended during the start, unless the node was asked to stop.
-fn stopped_early<R: Runtime>(ctx: &ShardContext<R, BrokerMesh>) -> Result<(), ServerError> {
+fn stopped_early(ctx: &ShardContext<BrokerMesh>) -> Result<(), ServerError> {
     if ctx.shutdown.is_requested() {
         return Ok(());
     }

@@ -1,4 +1,4 @@
-//! What one core has: everything that a handler may need, shared as `Rc<Shard<R>>`.
+//! What one core has: everything that a handler may need, shared as `Rc<Shard>`.
 
 use super::controller::ControllerHandle;
 use super::cores::core_brokers::CoreBrokers;
@@ -24,9 +24,8 @@ use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::protocol::describe_objective::DescribeObjectiveResponse;
 use coreline_formats::protocol::fetch_session::SessionSlots;
 use coreline_host::ShardCall;
-use coreline_io::Runtime;
-use coreline_io::TaskGroup;
 use coreline_io::sync::Semaphore;
+use coreline_io::{Runtime, TaskGroup};
 use coreline_jobs::{Job, Jobs};
 use coreline_security::time_quota::TimeQuota;
 use coreline_shards::{Blocking, Mesh, ShardId, Shutdown};
@@ -42,9 +41,9 @@ const MANY: usize = 4096;
 
 /// One core's part of the broker. It lives until the core stops.
 #[derive(Debug)]
-pub struct Shard<R: Runtime> {
+pub struct Shard {
     /// Disk, network, clock and tasks of this core.
-    pub runtime: R,
+    pub runtime: Runtime,
     /// The index of this shard.
     pub id: ShardId,
     /// The number of shards of the node.
@@ -52,7 +51,7 @@ pub struct Shard<R: Runtime> {
     /// The configuration that the node was started with.
     pub config: Arc<BrokerConfig>,
     /// The logs of the partitions that this shard owns.
-    pub store: Rc<Stores<R>>,
+    pub store: Rc<Stores>,
     /// The queues to and from the other shards.
     pub mesh: Mesh<BrokerMesh>,
     /// Threads for work that would hold the core.
@@ -66,7 +65,7 @@ pub struct Shard<R: Runtime> {
     /// The jobs of the internal topics that this shard has failed to create, by name.
     pub(crate) missing_internal_topics: RefCell<BTreeMap<&'static str, Job>>,
     /// Connections to other brokers.
-    pub peers: Rc<Peers<R>>,
+    pub peers: Rc<Peers>,
     /// The newest metadata, and the function that sends commands to the controller.
     pub controller: ControllerHandle,
     /// The addresses of this node that clients are told, one for each listener of the configuration.
@@ -109,7 +108,7 @@ pub struct Shard<R: Runtime> {
     pub security: Vec<Arc<ServerSecurity>>,
 }
 
-impl<R: Runtime> Shard<R> {
+impl Shard {
     /// Returns this node's id.
     pub fn node_id(&self) -> BrokerId {
         BrokerId(self.config.node_id)

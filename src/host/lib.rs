@@ -46,11 +46,8 @@ pub trait Metrics: std::fmt::Debug + Send + 'static {
 
 /// The shard that runs a feature: its node, the metadata, and the ways to other shards and brokers.
 pub trait Host: 'static {
-    /// The backend of the shard.
-    type Runtime: Runtime;
-
     /// Returns the clock, the tasks and the randomness of the shard.
-    fn runtime(&self) -> &Self::Runtime;
+    fn runtime(&self) -> &Runtime;
 
     /// Returns the index of this shard.
     fn id(&self) -> ShardId;

@@ -20,7 +20,7 @@ mod tests;
 pub use kind::Kind;
 pub use report::Report;
 
-use coreline_io::{Clock, Monotonic};
+use coreline_io::{Monotonic, Runtime};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -83,7 +83,7 @@ pub struct Stuck {
 
 impl Jobs {
     /// Creates the jobs of a shard, which measure time by its clock.
-    pub fn new(clock: impl Clock + 'static) -> Self {
+    pub fn new(clock: Runtime) -> Self {
         Self::with_time(move || clock.now())
     }
 

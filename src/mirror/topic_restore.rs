@@ -17,7 +17,7 @@ use coreline_formats::log::batch::{self, CRC_START};
 use coreline_formats::log::synthetic_batches::{Batch, ENDED, end_markers, fillers};
 use coreline_formats::protocol::backup::{RestoreRecordsRequest, RestoreRecordsResponse};
 use coreline_host::ShardCall;
-use coreline_io::{Clock, TaskGroup, Tasks};
+use coreline_io::TaskGroup;
 use coreline_jobs::{Job, Kind};
 use coreline_security::acl_binding::Operation;
 use coreline_security::authorizer::Rights;

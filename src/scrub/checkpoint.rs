@@ -3,7 +3,6 @@
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::checked_lines::checksum;
 use coreline_host::Host;
-use coreline_io::Disk;
 use coreline_io::sync::Semaphore;
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;

@@ -4,7 +4,6 @@ use crate::ScrubHost;
 use crate::checkpoint::Progress;
 use crate::findings::Findings;
 use coreline_formats::ids::PartitionId;
-use coreline_io::Clock;
 use coreline_jobs::{Job, Kind};
 use coreline_store::Verified;
 use std::time::Duration;

@@ -13,7 +13,6 @@ use crate::ScrubHost;
 use crate::findings::{Finding, Findings};
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::protocol::scrub::{ScrubRequest, VERSION};
-use coreline_io::Clock;
 use futures_util::future::try_join_all;
 use std::time::Duration;
 

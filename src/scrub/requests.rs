@@ -5,7 +5,6 @@ use crate::findings::Findings;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::scrub::{ScrubRequest, ScrubResponse};
-use coreline_io::Tasks;
 use coreline_io::sync::Notify;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;

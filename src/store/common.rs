@@ -9,17 +9,17 @@ use coreline_io::Runtime;
 use std::rc::Rc;
 
 /// The first argument of each part's constructor. A part keeps only those handles that it uses.
-pub(crate) struct Common<R: Runtime> {
-    pub(crate) rt: R,
+pub(crate) struct Common {
+    pub(crate) rt: Runtime,
     pub(crate) options: Rc<StoreOptions>,
-    pub(crate) lifecycle: Rc<Lifecycle<R>>,
+    pub(crate) lifecycle: Rc<Lifecycle>,
     pub(crate) partitions: Rc<Partitions>,
     pub(crate) counters: Rc<Counters>,
-    pub(crate) budget: Rc<ReadBudget<R>>,
+    pub(crate) budget: Rc<ReadBudget>,
 }
 
-impl<R: Runtime> Common<R> {
-    pub(crate) fn new(rt: R, options: StoreOptions) -> Self {
+impl Common {
+    pub(crate) fn new(rt: Runtime, options: StoreOptions) -> Self {
         let options = Rc::new(options);
         let lifecycle = Rc::new(Lifecycle::new(rt.clone(), Rc::clone(&options)));
         Self {

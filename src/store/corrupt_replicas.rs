@@ -32,8 +32,8 @@ pub(crate) struct FailedRead {
 }
 
 /// The replicas of a shard that are known or suspected to be corrupt.
-pub(crate) struct Damage<R: Runtime> {
-    rt: R,
+pub(crate) struct Damage {
+    rt: Runtime,
     /// The partitions whose readers are stuck. While there are any, a task forgets those whose reads no longer fail.
     unreadable: FailingPartitions,
     /// Partitions whose files are corrupt. True if nothing may load them until the files are set aside, and no leader may
@@ -51,8 +51,8 @@ pub(crate) struct Damage<R: Runtime> {
     perhaps_new: RefCell<BTreeSet<PartitionId>>,
 }
 
-impl<R: Runtime> Damage<R> {
-    pub(crate) fn new(common: &Common<R>) -> Rc<Self> {
+impl Damage {
+    pub(crate) fn new(common: &Common) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),
             unreadable: FailingPartitions::new(&common.options.jobs, Kind::Repair),

@@ -33,45 +33,45 @@ use coreline_jobs::Kind;
 use std::rc::Rc;
 
 /// Deletes the partitions of a shard.
-pub(crate) struct Deletion<R: Runtime> {
-    rt: R,
+pub(crate) struct Deletion {
+    rt: Runtime,
     options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle<R>>,
+    lifecycle: Rc<Lifecycle>,
     partitions: Rc<Partitions>,
     turns: Rc<Turns>,
-    damage: Rc<Damage<R>>,
+    damage: Rc<Damage>,
     cleaner_queue: Rc<CleanerQueue>,
-    cache: Rc<BatchCache<R>>,
-    journal: Rc<Journal<R>>,
-    high_watermarks: Rc<HighWatermarks<R>>,
-    lists: Rc<SegmentLists<R>>,
-    states: Rc<StateCheckpoints<R>>,
-    files: Rc<PartitionFiles<R>>,
-    directories: Rc<Directories<R>>,
-    commits: Rc<Committer<R>>,
+    cache: Rc<BatchCache>,
+    journal: Rc<Journal>,
+    high_watermarks: Rc<HighWatermarks>,
+    lists: Rc<SegmentLists>,
+    states: Rc<StateCheckpoints>,
+    files: Rc<PartitionFiles>,
+    directories: Rc<Directories>,
+    commits: Rc<Committer>,
     contents: Rc<JournalContents>,
-    refused: Rc<RefusedRecords<R>>,
-    loader: Rc<Loader<R>>,
+    refused: Rc<RefusedRecords>,
+    loader: Rc<Loader>,
 }
 
-impl<R: Runtime> Deletion<R> {
+impl Deletion {
     #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
     pub(crate) fn new(
-        common: &Common<R>,
+        common: &Common,
         turns: &Rc<Turns>,
-        damage: &Rc<Damage<R>>,
+        damage: &Rc<Damage>,
         cleaner_queue: &Rc<CleanerQueue>,
-        cache: &Rc<BatchCache<R>>,
-        journal: &Rc<Journal<R>>,
-        high_watermarks: &Rc<HighWatermarks<R>>,
-        lists: &Rc<SegmentLists<R>>,
-        states: &Rc<StateCheckpoints<R>>,
-        files: &Rc<PartitionFiles<R>>,
-        directories: &Rc<Directories<R>>,
-        commits: &Rc<Committer<R>>,
+        cache: &Rc<BatchCache>,
+        journal: &Rc<Journal>,
+        high_watermarks: &Rc<HighWatermarks>,
+        lists: &Rc<SegmentLists>,
+        states: &Rc<StateCheckpoints>,
+        files: &Rc<PartitionFiles>,
+        directories: &Rc<Directories>,
+        commits: &Rc<Committer>,
         contents: &Rc<JournalContents>,
-        refused: &Rc<RefusedRecords<R>>,
-        loader: &Rc<Loader<R>>,
+        refused: &Rc<RefusedRecords>,
+        loader: &Rc<Loader>,
     ) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),

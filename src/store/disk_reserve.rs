@@ -9,7 +9,7 @@ use crate::lifecycle::{Lifecycle, RETRY_AFTER};
 use bytes::Bytes;
 use coreline_formats::ids::mix;
 use coreline_io::sync::{Notify, Permit, Semaphore};
-use coreline_io::{File, IoError, IoErrorKind, IoResult, OpenOptions, Runtime, TaskGroup};
+use coreline_io::{IoError, IoErrorKind, IoResult, OpenOptions, Runtime, TaskGroup};
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -59,7 +59,7 @@ impl Reserve {
         }
     }
 
-    async fn make<R: Runtime>(&self, rt: &R) -> IoResult<()> {
+    async fn make(&self, rt: &Runtime) -> IoResult<()> {
         match rt.open(&self.path, OpenOptions::default()).await {
             // Older versions wrote zeros: their file is written again.
             Ok(file) if file.size().await? >= self.bytes && file.read_at(0, 1).await?[..] != [0_u8] => return Ok(()),
@@ -101,7 +101,7 @@ impl Reserve {
     }
 
     /// Removes the reserve. Returns false if there was none.
-    async fn spend<R: Runtime>(&self, rt: &R) -> bool {
+    async fn spend(&self, rt: &Runtime) -> bool {
         // Journaling file systems reuse freed blocks only after their own journal is written.
         let is_spent = rt.remove_file(&self.path).await.is_ok() && rt.sync_dir(self.dir()).await.is_ok();
         self.times_spent.set(self.times_spent.get() + u64::from(is_spent));
@@ -109,7 +109,7 @@ impl Reserve {
     }
 
     /// Frees the second half of the reserve, and restores it in the background.
-    pub(crate) async fn spend_half<R: Runtime>(self: &Rc<Self>, rt: &R, lifecycle: &Rc<Lifecycle<R>>) {
+    pub(crate) async fn spend_half(self: &Rc<Self>, rt: &Runtime, lifecycle: &Rc<Lifecycle>) {
         let Ok(file) = rt.open(&self.path, OpenOptions::default()).await else { return };
         let half = self.bytes / 2;
         if file.size().await.is_ok_and(|size| size > half) && file.truncate(half).await.is_ok() {
@@ -126,7 +126,7 @@ impl Reserve {
     }
 
     /// Creates the reserve in the background, if one is configured. Waits until there is free space for it.
-    pub(crate) fn keep<R: Runtime>(self: &Rc<Self>, rt: &R, lifecycle: &Rc<Lifecycle<R>>) {
+    pub(crate) fn keep(self: &Rc<Self>, rt: &Runtime, lifecycle: &Rc<Lifecycle>) {
         if self.bytes == 0 || self.is_being_created.replace(true) {
             return;
         }
@@ -149,7 +149,7 @@ impl Reserve {
 
     /// Frees the disk reserve for an operation that will free more space, and creates a new one in the background.
     /// Returns false if there was no reserve.
-    pub(crate) async fn spend_and_renew<R: Runtime>(self: &Rc<Self>, rt: &R, lifecycle: &Rc<Lifecycle<R>>) -> bool {
+    pub(crate) async fn spend_and_renew(self: &Rc<Self>, rt: &Runtime, lifecycle: &Rc<Lifecycle>) -> bool {
         let spent = self.spend(rt).await;
         self.keep(rt, lifecycle);
         spent

@@ -29,26 +29,26 @@ const LOADS_IN_FLIGHT: usize = 16;
 pub(crate) type FailedFlush = (Rc<Partition>, Rc<IoError>);
 
 /// Runs the background flushes of a shard.
-pub(crate) struct Flusher<R: Runtime> {
-    rt: R,
-    lifecycle: Rc<Lifecycle<R>>,
+pub(crate) struct Flusher {
+    rt: Runtime,
+    lifecycle: Rc<Lifecycle>,
     turns: Rc<Turns>,
-    damage: Rc<Damage<R>>,
-    flush_queue: Rc<FlushScheduler<R>>,
-    locks: Rc<SegmentLocks<R>>,
-    segments: Rc<SegmentWriter<R>>,
-    loader: Rc<Loader<R>>,
+    damage: Rc<Damage>,
+    flush_queue: Rc<FlushScheduler>,
+    locks: Rc<SegmentLocks>,
+    segments: Rc<SegmentWriter>,
+    loader: Rc<Loader>,
 }
 
-impl<R: Runtime> Flusher<R> {
+impl Flusher {
     pub(crate) fn new(
-        common: &Common<R>,
+        common: &Common,
         turns: &Rc<Turns>,
-        damage: &Rc<Damage<R>>,
-        flush_queue: &Rc<FlushScheduler<R>>,
-        locks: &Rc<SegmentLocks<R>>,
-        segments: &Rc<SegmentWriter<R>>,
-        loader: &Rc<Loader<R>>,
+        damage: &Rc<Damage>,
+        flush_queue: &Rc<FlushScheduler>,
+        locks: &Rc<SegmentLocks>,
+        segments: &Rc<SegmentWriter>,
+        loader: &Rc<Loader>,
     ) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),

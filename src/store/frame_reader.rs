@@ -11,7 +11,7 @@ static ZEROS: [u8; BLOCK] = [0; BLOCK];
 /// Writes the readable bytes in `from..to` again, the same bytes at the same place, so that the next sync covers them.
 /// The sync of the earlier writes may have failed; then nothing is known about those bytes. Pads the end of the file
 /// with zeros to a whole block.
-pub(crate) async fn write_again<R: Runtime>(rt: &R, file: &R::File, from: u64, to: u64) -> IoResult<()> {
+pub(crate) async fn write_again(rt: &Runtime, file: &File, from: u64, to: u64) -> IoResult<()> {
     let mut at = from / BLOCK as u64 * BLOCK as u64;
     while at < to {
         let len = (to - at).min(READ_BYTES as u64) as usize;
@@ -30,20 +30,20 @@ pub(crate) async fn write_again<R: Runtime>(rt: &R, file: &R::File, from: u64, t
 }
 
 /// A reader for the frames of a file, from first to last. It reads the file in large pieces.
-pub(crate) struct FrameReader<'a, R: Runtime> {
-    file: &'a R::File,
+pub(crate) struct FrameReader<'a> {
+    file: &'a File,
     /// The position of `buffer` in the file.
     position: u64,
     buffer: Bytes,
 }
 
-impl<'a, R: Runtime> FrameReader<'a, R> {
-    pub(crate) fn new(file: &'a R::File) -> Self {
+impl<'a> FrameReader<'a> {
+    pub(crate) fn new(file: &'a File) -> Self {
         Self::at(file, 0)
     }
 
     /// Creates a reader that begins at `position`.
-    pub(crate) fn at(file: &'a R::File, position: u64) -> Self {
+    pub(crate) fn at(file: &'a File, position: u64) -> Self {
         Self { file, position, buffer: Bytes::new() }
     }
 

@@ -27,17 +27,17 @@ const BYTES_BETWEEN_MIN: u64 = 64 << 10;
 const SMALL_COPY_BYTES: u64 = 1 << 20;
 
 /// Measures the free space for one store.
-pub(crate) struct FreeSpace<R: Runtime> {
-    rt: R,
+pub(crate) struct FreeSpace {
+    rt: Runtime,
     options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle<R>>,
-    journal: Rc<Journal<R>>,
+    lifecycle: Rc<Lifecycle>,
+    journal: Rc<Journal>,
     bytes_until_due: Cell<u64>,
     due: Notify,
 }
 
-impl<R: Runtime> FreeSpace<R> {
-    pub(crate) fn new(common: &Common<R>, journal: &Rc<Journal<R>>) -> Rc<Self> {
+impl FreeSpace {
+    pub(crate) fn new(common: &Common, journal: &Rc<Journal>) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),
             options: Rc::clone(&common.options),

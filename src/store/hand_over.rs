@@ -77,44 +77,44 @@ pub struct Departed {
 }
 
 /// Hands partitions over to other shards of the node, and takes over what they send.
-pub(crate) struct HandOver<R: Runtime> {
-    rt: R,
-    lifecycle: Rc<Lifecycle<R>>,
+pub(crate) struct HandOver {
+    rt: Runtime,
+    lifecycle: Rc<Lifecycle>,
     partitions: Rc<Partitions>,
     turns: Rc<Turns>,
-    damage: Rc<Damage<R>>,
+    damage: Rc<Damage>,
     cleaner_queue: Rc<CleanerQueue>,
-    cache: Rc<BatchCache<R>>,
-    journal: Rc<Journal<R>>,
-    high_watermarks: Rc<HighWatermarks<R>>,
-    lists: Rc<SegmentLists<R>>,
-    files: Rc<PartitionFiles<R>>,
-    flush_queue: Rc<FlushScheduler<R>>,
-    locks: Rc<SegmentLocks<R>>,
-    segments: Rc<SegmentWriter<R>>,
-    commits: Rc<Committer<R>>,
-    loader: Rc<Loader<R>>,
+    cache: Rc<BatchCache>,
+    journal: Rc<Journal>,
+    high_watermarks: Rc<HighWatermarks>,
+    lists: Rc<SegmentLists>,
+    files: Rc<PartitionFiles>,
+    flush_queue: Rc<FlushScheduler>,
+    locks: Rc<SegmentLocks>,
+    segments: Rc<SegmentWriter>,
+    commits: Rc<Committer>,
+    loader: Rc<Loader>,
     /// Replicas that may arrive or come back, until their move is over.
     expected_replicas: RefCell<BTreeSet<PartitionId>>,
 }
 
-impl<R: Runtime> HandOver<R> {
+impl HandOver {
     #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
     pub(crate) fn new(
-        common: &Common<R>,
+        common: &Common,
         turns: &Rc<Turns>,
-        damage: &Rc<Damage<R>>,
+        damage: &Rc<Damage>,
         cleaner_queue: &Rc<CleanerQueue>,
-        cache: &Rc<BatchCache<R>>,
-        journal: &Rc<Journal<R>>,
-        high_watermarks: &Rc<HighWatermarks<R>>,
-        lists: &Rc<SegmentLists<R>>,
-        files: &Rc<PartitionFiles<R>>,
-        flush_queue: &Rc<FlushScheduler<R>>,
-        locks: &Rc<SegmentLocks<R>>,
-        segments: &Rc<SegmentWriter<R>>,
-        commits: &Rc<Committer<R>>,
-        loader: &Rc<Loader<R>>,
+        cache: &Rc<BatchCache>,
+        journal: &Rc<Journal>,
+        high_watermarks: &Rc<HighWatermarks>,
+        lists: &Rc<SegmentLists>,
+        files: &Rc<PartitionFiles>,
+        flush_queue: &Rc<FlushScheduler>,
+        locks: &Rc<SegmentLocks>,
+        segments: &Rc<SegmentWriter>,
+        commits: &Rc<Committer>,
+        loader: &Rc<Loader>,
     ) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),

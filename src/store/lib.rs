@@ -150,50 +150,50 @@ pub use types::*;
 pub use verification::{Verified, VerifyFrom};
 
 /// The partitions of one shard and their journal. Owned by the shard, and lives as long as the shard.
-pub struct LogStore<R: Runtime> {
-    rt: R,
+pub struct LogStore {
+    rt: Runtime,
     options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle<R>>,
+    lifecycle: Rc<Lifecycle>,
     partitions: Rc<Partitions>,
     counters: Rc<Counters>,
     activity: Rc<Activity>,
     reserve: Rc<Reserve>,
-    damage: Rc<Damage<R>>,
+    damage: Rc<Damage>,
     cleaner_queue: Rc<CleanerQueue>,
-    cache: Rc<BatchCache<R>>,
-    journal: Rc<Journal<R>>,
-    high_watermarks: Rc<HighWatermarks<R>>,
-    lists: Rc<SegmentLists<R>>,
-    states: Rc<StateCheckpoints<R>>,
-    files: Rc<PartitionFiles<R>>,
-    directories: Rc<Directories<R>>,
-    flush_queue: Rc<FlushScheduler<R>>,
-    commits: Rc<Committer<R>>,
+    cache: Rc<BatchCache>,
+    journal: Rc<Journal>,
+    high_watermarks: Rc<HighWatermarks>,
+    lists: Rc<SegmentLists>,
+    states: Rc<StateCheckpoints>,
+    files: Rc<PartitionFiles>,
+    directories: Rc<Directories>,
+    flush_queue: Rc<FlushScheduler>,
+    commits: Rc<Committer>,
     contents: Rc<JournalContents>,
-    refused: Rc<RefusedRecords<R>>,
-    loader: Rc<Loader<R>>,
-    appender: Rc<Appender<R>>,
-    reader: Rc<Reader<R>>,
-    verifier: Verifier<R>,
-    retention: Rc<Retention<R>>,
-    compactor: Rc<Compactor<R>>,
-    truncation: Rc<Truncation<R>>,
-    deletion: Rc<Deletion<R>>,
-    replicas: Rc<Replicas<R>>,
-    moves: Rc<HandOver<R>>,
-    closer: Rc<Shutdown<R>>,
+    refused: Rc<RefusedRecords>,
+    loader: Rc<Loader>,
+    appender: Rc<Appender>,
+    reader: Rc<Reader>,
+    verifier: Verifier,
+    retention: Rc<Retention>,
+    compactor: Rc<Compactor>,
+    truncation: Rc<Truncation>,
+    deletion: Rc<Deletion>,
+    replicas: Rc<Replicas>,
+    moves: Rc<HandOver>,
+    closer: Rc<Shutdown>,
     // Only other parts call these in the product.
     #[cfg(test)]
-    locks: Rc<SegmentLocks<R>>,
+    locks: Rc<SegmentLocks>,
     #[cfg(test)]
-    indexes: Rc<Indexes<R>>,
+    indexes: Rc<Indexes>,
     #[cfg(test)]
-    segments: Rc<SegmentWriter<R>>,
+    segments: Rc<SegmentWriter>,
     #[cfg(test)]
-    flusher: Rc<Flusher<R>>,
+    flusher: Rc<Flusher>,
 }
 
-impl<R: Runtime> std::fmt::Debug for LogStore<R> {
+impl std::fmt::Debug for LogStore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("LogStore").field("options", &self.options).finish_non_exhaustive()
     }

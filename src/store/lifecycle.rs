@@ -30,8 +30,8 @@ pub(super) enum StoreState {
 }
 
 /// The state of a store, and what is known about free space on its disk.
-pub(crate) struct Lifecycle<R: Runtime> {
-    rt: R,
+pub(crate) struct Lifecycle {
+    rt: Runtime,
     options: Rc<StoreOptions>,
     state: Cell<StoreState>,
     /// The last write found no disk space.
@@ -50,8 +50,8 @@ pub(crate) struct Lifecycle<R: Runtime> {
     on_disk_full: RefCell<Vec<Rc<Notify>>>,
 }
 
-impl<R: Runtime> Lifecycle<R> {
-    pub(crate) fn new(rt: R, options: Rc<StoreOptions>) -> Self {
+impl Lifecycle {
+    pub(crate) fn new(rt: Runtime, options: Rc<StoreOptions>) -> Self {
         Self {
             rt,
             options,

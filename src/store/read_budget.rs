@@ -12,8 +12,8 @@ use std::rc::Rc;
 const COST_MIN: usize = 32 << 10;
 
 /// The reads of one shard on one disk.
-pub(crate) struct ReadBudget<R: Runtime> {
-    rt: R,
+pub(crate) struct ReadBudget {
+    rt: Runtime,
     window: RefCell<ReadWindow>,
     in_flight: Cell<usize>,
     /// The most bytes in flight since the last commit ended, and when the last read ended.
@@ -25,13 +25,13 @@ pub(crate) struct ReadBudget<R: Runtime> {
 }
 
 /// The right to have [`Self::bytes`] in flight, until this is dropped.
-pub(crate) struct Grant<R: Runtime> {
-    budget: Rc<ReadBudget<R>>,
+pub(crate) struct Grant {
+    budget: Rc<ReadBudget>,
     pub(crate) bytes: usize,
 }
 
-impl<R: Runtime> ReadBudget<R> {
-    pub(crate) fn new(rt: R) -> Rc<Self> {
+impl ReadBudget {
+    pub(crate) fn new(rt: Runtime) -> Rc<Self> {
         let (window, in_flight, peak, last_read, freed) = Default::default();
         Rc::new(Self { rt, window, in_flight, peak, last_read, line: Semaphore::new(1), freed })
     }
@@ -41,7 +41,7 @@ impl<R: Runtime> ReadBudget<R> {
     }
 
     /// Waits for room for `bytes`, or for the whole window if that is less.
-    pub(crate) async fn acquire(self: &Rc<Self>, bytes: usize) -> Grant<R> {
+    pub(crate) async fn acquire(self: &Rc<Self>, bytes: usize) -> Grant {
         let _first = self.line.acquire(1).await;
         loop {
             let window = self.window();
@@ -64,7 +64,7 @@ impl<R: Runtime> ReadBudget<R> {
     }
 }
 
-impl<R: Runtime> Drop for Grant<R> {
+impl Drop for Grant {
     fn drop(&mut self) {
         let budget = &self.budget;
         budget.in_flight.set(budget.in_flight.get() - self.bytes);

@@ -22,12 +22,12 @@ const SWEEP_AFTER: Duration = Duration::from_secs(10);
 const URGENT_FOR: Duration = Duration::from_secs(300);
 
 /// Renamed files that wait for their removal, and partitions that may have some from before a crash.
-pub(crate) struct Removals<R: Runtime> {
-    rt: R,
-    lifecycle: Rc<Lifecycle<R>>,
+pub(crate) struct Removals {
+    rt: Runtime,
+    lifecycle: Rc<Lifecycle>,
     partitions: Rc<Partitions>,
-    files: Rc<PartitionFiles<R>>,
-    locks: Rc<SegmentLocks<R>>,
+    files: Rc<PartitionFiles>,
+    locks: Rc<SegmentLocks>,
     due: RefCell<BTreeMap<Monotonic, Vec<PartitionPath>>>,
     /// A task that removes the `due` files is running.
     armed: Cell<bool>,
@@ -40,8 +40,8 @@ pub(crate) struct Removals<R: Runtime> {
     is_sweeping: Cell<bool>,
 }
 
-impl<R: Runtime> Removals<R> {
-    pub(crate) fn new(common: &Common<R>, files: &Rc<PartitionFiles<R>>, locks: &Rc<SegmentLocks<R>>) -> Rc<Self> {
+impl Removals {
+    pub(crate) fn new(common: &Common, files: &Rc<PartitionFiles>, locks: &Rc<SegmentLocks>) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),
             lifecycle: Rc::clone(&common.lifecycle),

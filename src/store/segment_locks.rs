@@ -4,21 +4,21 @@ use crate::cleaner_queue::CleanerQueue;
 use crate::files::PartitionFiles;
 use crate::flush_queue::FlushScheduler;
 use crate::partition::Partition;
-use coreline_io::{IoError, IoResult, Runtime};
+use coreline_io::{IoError, IoResult};
 use std::rc::Rc;
 
 /// Takes and releases the segments locks. While a task waits for one, flushes are not paced.
-pub(crate) struct SegmentLocks<R: Runtime> {
+pub(crate) struct SegmentLocks {
     cleaner_queue: Rc<CleanerQueue>,
-    files: Rc<PartitionFiles<R>>,
-    flush_queue: Rc<FlushScheduler<R>>,
+    files: Rc<PartitionFiles>,
+    flush_queue: Rc<FlushScheduler>,
 }
 
-impl<R: Runtime> SegmentLocks<R> {
+impl SegmentLocks {
     pub(crate) fn new(
         cleaner_queue: &Rc<CleanerQueue>,
-        files: &Rc<PartitionFiles<R>>,
-        flush_queue: &Rc<FlushScheduler<R>>,
+        files: &Rc<PartitionFiles>,
+        flush_queue: &Rc<FlushScheduler>,
     ) -> Rc<Self> {
         Rc::new(Self {
             cleaner_queue: Rc::clone(cleaner_queue),

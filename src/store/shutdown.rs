@@ -32,38 +32,38 @@ const CLOSE_CONCURRENCY: usize = 16;
 const _: () = assert!(CLOSE_CONCURRENCY >= FLUSH_WORKERS);
 
 /// Closes a store.
-pub(crate) struct Shutdown<R: Runtime> {
-    rt: R,
-    lifecycle: Rc<Lifecycle<R>>,
+pub(crate) struct Shutdown {
+    rt: Runtime,
+    lifecycle: Rc<Lifecycle>,
     partitions: Rc<Partitions>,
     turns: Rc<Turns>,
     cleaner_queue: Rc<CleanerQueue>,
-    journal: Rc<Journal<R>>,
-    high_watermarks: Rc<HighWatermarks<R>>,
-    lists: Rc<SegmentLists<R>>,
-    states: Rc<StateCheckpoints<R>>,
-    locks: Rc<SegmentLocks<R>>,
-    segments: Rc<SegmentWriter<R>>,
-    commits: Rc<Committer<R>>,
+    journal: Rc<Journal>,
+    high_watermarks: Rc<HighWatermarks>,
+    lists: Rc<SegmentLists>,
+    states: Rc<StateCheckpoints>,
+    locks: Rc<SegmentLocks>,
+    segments: Rc<SegmentWriter>,
+    commits: Rc<Committer>,
     contents: Rc<JournalContents>,
-    loader: Rc<Loader<R>>,
+    loader: Rc<Loader>,
 }
 
-impl<R: Runtime> Shutdown<R> {
+impl Shutdown {
     #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
     pub(crate) fn new(
-        common: &Common<R>,
+        common: &Common,
         turns: &Rc<Turns>,
         cleaner_queue: &Rc<CleanerQueue>,
-        journal: &Rc<Journal<R>>,
-        high_watermarks: &Rc<HighWatermarks<R>>,
-        lists: &Rc<SegmentLists<R>>,
-        states: &Rc<StateCheckpoints<R>>,
-        locks: &Rc<SegmentLocks<R>>,
-        segments: &Rc<SegmentWriter<R>>,
-        commits: &Rc<Committer<R>>,
+        journal: &Rc<Journal>,
+        high_watermarks: &Rc<HighWatermarks>,
+        lists: &Rc<SegmentLists>,
+        states: &Rc<StateCheckpoints>,
+        locks: &Rc<SegmentLocks>,
+        segments: &Rc<SegmentWriter>,
+        commits: &Rc<Committer>,
         contents: &Rc<JournalContents>,
-        loader: &Rc<Loader<R>>,
+        loader: &Rc<Loader>,
     ) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),

@@ -31,7 +31,7 @@ use coreline_formats::log::index::{TIME_ENTRY_LEN, TimeEntry, valid_offset_index
 use coreline_formats::log::journal::Entry;
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_formats::log::segment::{FileKind, file_name, parse_file_name};
-use coreline_io::{File, IoError, IoErrorKind, Runtime};
+use coreline_io::{IoError, IoErrorKind};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
@@ -44,33 +44,33 @@ pub(crate) enum Flush {
 }
 
 /// Removes batches from the end of logs.
-pub(crate) struct Truncation<R: Runtime> {
-    lifecycle: Rc<Lifecycle<R>>,
+pub(crate) struct Truncation {
+    lifecycle: Rc<Lifecycle>,
     partitions: Rc<Partitions>,
     turns: Rc<Turns>,
-    cache: Rc<BatchCache<R>>,
-    journal: Rc<Journal<R>>,
-    high_watermarks: Rc<HighWatermarks<R>>,
-    files: Rc<PartitionFiles<R>>,
-    flush_queue: Rc<FlushScheduler<R>>,
-    segments: Rc<SegmentWriter<R>>,
-    commits: Rc<Committer<R>>,
-    loader: Rc<Loader<R>>,
+    cache: Rc<BatchCache>,
+    journal: Rc<Journal>,
+    high_watermarks: Rc<HighWatermarks>,
+    files: Rc<PartitionFiles>,
+    flush_queue: Rc<FlushScheduler>,
+    segments: Rc<SegmentWriter>,
+    commits: Rc<Committer>,
+    loader: Rc<Loader>,
 }
 
-impl<R: Runtime> Truncation<R> {
+impl Truncation {
     #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
     pub(crate) fn new(
-        common: &Common<R>,
+        common: &Common,
         turns: &Rc<Turns>,
-        cache: &Rc<BatchCache<R>>,
-        journal: &Rc<Journal<R>>,
-        high_watermarks: &Rc<HighWatermarks<R>>,
-        files: &Rc<PartitionFiles<R>>,
-        flush_queue: &Rc<FlushScheduler<R>>,
-        segments: &Rc<SegmentWriter<R>>,
-        commits: &Rc<Committer<R>>,
-        loader: &Rc<Loader<R>>,
+        cache: &Rc<BatchCache>,
+        journal: &Rc<Journal>,
+        high_watermarks: &Rc<HighWatermarks>,
+        files: &Rc<PartitionFiles>,
+        flush_queue: &Rc<FlushScheduler>,
+        segments: &Rc<SegmentWriter>,
+        commits: &Rc<Committer>,
+        loader: &Rc<Loader>,
     ) -> Rc<Self> {
         Rc::new(Self {
             lifecycle: Rc::clone(&common.lifecycle),
@@ -246,7 +246,7 @@ impl<R: Runtime> Truncation<R> {
     /// a crash leaves no gap in the log. `later` are the segments after that one, `epochs` the leader epochs that stay.
     async fn cut_files(
         &self,
-        guard: &WriteGuard<'_, R, Invalidated>,
+        guard: &WriteGuard<'_, Invalidated>,
         partition: &Partition,
         segment: i64,
         (offset, position): (i64, u64),
@@ -303,7 +303,7 @@ impl<R: Runtime> Truncation<R> {
     /// other entries, the next load would read the whole segment.
     async fn cut_indexes(
         &self,
-        guard: &WriteGuard<'_, R, Invalidated>,
+        guard: &WriteGuard<'_, Invalidated>,
         partition: &Partition,
         segment: i64,
         (offset, position): (i64, u64),

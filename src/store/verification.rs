@@ -12,7 +12,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::batch;
 use coreline_formats::log::segment::{ScanEnd, scan};
-use coreline_io::{IoErrorKind, IoResult, Runtime};
+use coreline_io::{IoErrorKind, IoResult};
 use std::ops::{ControlFlow, Range};
 use std::rc::Rc;
 
@@ -102,14 +102,14 @@ impl Rest {
 }
 
 /// Verifies the logs of a store.
-pub(crate) struct Verifier<R: Runtime> {
-    budget: Rc<ReadBudget<R>>,
-    files: Rc<PartitionFiles<R>>,
-    loader: Rc<Loader<R>>,
+pub(crate) struct Verifier {
+    budget: Rc<ReadBudget>,
+    files: Rc<PartitionFiles>,
+    loader: Rc<Loader>,
 }
 
-impl<R: Runtime> Verifier<R> {
-    pub(crate) fn new(common: &Common<R>, files: &Rc<PartitionFiles<R>>, loader: &Rc<Loader<R>>) -> Self {
+impl Verifier {
+    pub(crate) fn new(common: &Common, files: &Rc<PartitionFiles>, loader: &Rc<Loader>) -> Self {
         Self { budget: Rc::clone(&common.budget), files: Rc::clone(files), loader: Rc::clone(loader) }
     }
 

@@ -112,8 +112,8 @@ struct Waiting {
     asked: BTreeMap<Part, Monotonic>,
 }
 
-pub(crate) struct Cache<R> {
-    rt: R,
+pub(crate) struct Cache {
+    rt: Runtime,
     bucket: Bucket,
     logs: Rc<dyn LocalLogs>,
     /// Lets one large download at a time be checked. Many of them often arrive together.
@@ -128,9 +128,9 @@ pub(crate) struct Cache<R> {
     next_warning: Cell<Monotonic>,
 }
 
-impl<R: Runtime> Cache<R> {
+impl Cache {
     pub(crate) fn new(
-        rt: R,
+        rt: Runtime,
         bucket: Bucket,
         logs: Rc<dyn LocalLogs>,
         bytes_max: usize,

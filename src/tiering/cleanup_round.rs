@@ -7,7 +7,6 @@ use crate::TierError;
 use crate::bucket::Bucket;
 use crate::shard::{Tiers, report};
 use coreline_formats::ids::PartitionId;
-use coreline_io::Runtime;
 use std::collections::BTreeSet;
 
 pub(crate) const DISCARD: &str = "discard";
@@ -22,7 +21,7 @@ impl Bucket {
     }
 }
 
-impl<R: Runtime> Tiers<R> {
+impl Tiers {
     /// Makes one round of cleanup.
     pub(crate) async fn clean_up(&self) {
         self.forget_deleted_topics();

@@ -10,14 +10,13 @@ use crate::saved_start::START;
 use crate::set_aside::{DISCARD_SET_ASIDE, RESTORED};
 use crate::shard::{Orphans, Tiers};
 use coreline_formats::ids::PartitionId;
-use coreline_io::Runtime;
 use coreline_io::objects::ObjectError;
 use std::collections::BTreeSet;
 
 /// The manifest of a deleted topic stays for this many intervals. It fences leaders that do not know of the deletion yet.
 const CLOSED_INTERVALS: i64 = 20;
 
-impl<R: Runtime> Tiers<R> {
+impl Tiers {
     /// Nothing is decided about a partition that its topic lacks, as after a restore. Unlike an unknown topic, it may be added
     /// and tiered at any time.
     fn fate_of(&self, id: PartitionId) -> Fate {

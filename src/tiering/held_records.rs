@@ -18,7 +18,6 @@ use coreline_cluster::backup_holds::Holds;
 use coreline_cluster::controller::object_store::restore_of;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::leader_epochs::LeaderEpochs;
-use coreline_io::Runtime;
 use coreline_jobs::{Job, Kind};
 use std::ops::Range;
 
@@ -102,7 +101,7 @@ impl Manifest {
     }
 }
 
-impl<R: Runtime> Tiers<R> {
+impl Tiers {
     /// Tells this shard what the kept backups need.
     pub fn hold(&self, holds: Holds) {
         self.holds.replace(holds);

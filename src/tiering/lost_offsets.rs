@@ -14,7 +14,6 @@ use crate::TierError;
 use crate::manifest::{Entry, Manifest, Name, Walk};
 use crate::shard::{Led, Tiers};
 use coreline_formats::ids::PartitionId;
-use coreline_io::Runtime;
 use coreline_jobs::Kind;
 
 /// The largest timestamp of lost records. No search by time passes them, and each page above them inherits it.
@@ -54,7 +53,7 @@ impl Manifest {
     }
 }
 
-impl<R: Runtime> Tiers<R> {
+impl Tiers {
     /// Returns the first entry of lost offsets after the log start. It downloads only the pages that may have one.
     pub(crate) async fn first_lost(&self, id: PartitionId, manifest: &Manifest) -> Result<Option<Entry>, TierError> {
         let mut walk = Walk::after(&manifest.entries, manifest.start);

@@ -21,7 +21,6 @@ use crate::shard::{Led, Tiers};
 use coreline_cluster::controller::object_store::restore_of;
 use coreline_formats::ids::Offset;
 use coreline_formats::log::retention::LocalFacts;
-use coreline_io::Runtime;
 use coreline_io::objects::Version;
 use std::ops::Range;
 
@@ -59,7 +58,7 @@ fn is_in_use(stored: &Manifest, leadership: &Leadership) -> Result<bool, TierErr
     Ok(stored.closed_ms.is_none() && stored.generation >= generation)
 }
 
-impl<R: Runtime> Tiers<R> {
+impl Tiers {
     /// See the [module](self). The caller holds the lock.
     pub(crate) async fn view(&self, led: &Led) -> Result<View, TierError> {
         if self.is_rehearsal() {

@@ -26,7 +26,6 @@ use coreline_cluster::controller::object_store::restore_of;
 use coreline_formats::ids::{LEADER_EPOCHS_OF_RESTORE, LeaderEpoch, Offset};
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_formats::log::retention::LocalFacts;
-use coreline_io::Runtime;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -59,7 +58,7 @@ fn without_given_back(
     (kept, given_back)
 }
 
-impl<R: Runtime> Tiers<R> {
+impl Tiers {
     /// Adds the objects from the sequence number `from` on to the manifest of a view.
     pub(crate) async fn rebuild(
         &self,

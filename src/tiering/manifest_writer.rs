@@ -13,14 +13,13 @@ use crate::shard::{Led, Orphans, Tiers};
 use crate::upload::lag;
 use coreline_cluster::controller::object_store::restore_of;
 use coreline_formats::log::retention::LocalFacts;
-use coreline_io::Runtime;
 use coreline_io::objects::{Condition, Version};
 use std::rc::Rc;
 
 /// The released target of these log messages.
 const LOGGER: &str = "coreline_tiering::writer";
 
-impl<R: Runtime> Tiers<R> {
+impl Tiers {
     pub(crate) fn leadership(&self, led: &Led) -> Result<Leadership, TierError> {
         self.logs.leadership(led.id).filter(|now| now.term() == led.term).ok_or(TierError::NotLeader)
     }

@@ -9,7 +9,6 @@ use crate::bucket::Bucket;
 use crate::manifest::{Manifest, Name, Walk};
 use crate::shard::{Led, Orphans, Sweep, Tiers};
 use coreline_formats::ids::PartitionId;
-use coreline_io::Runtime;
 use coreline_io::objects::Version;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::BTreeSet;
@@ -75,7 +74,7 @@ async fn compare(
     Ok(Survey { orphans, has_records })
 }
 
-impl<R: Runtime> Tiers<R> {
+impl Tiers {
     /// Deletes the orphans of a manifest. If there is a `later` one, they must be orphans of that, too.
     pub(crate) async fn delete_orphans(
         &self,

@@ -15,8 +15,8 @@ use crate::owner::{Incarnation, Owner, take_over_by};
 use crate::shard::{CHECK_AGAIN_AFTER, Tiers};
 use coreline_cluster::controller::object_store::restore_of;
 use coreline_cluster::controller::object_store::{CHOSEN_LOCATIONS, replaces_location};
+use coreline_io::Monotonic;
 use coreline_io::objects::{ObjectError, Version};
-use coreline_io::{Monotonic, Runtime};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
@@ -84,7 +84,7 @@ pub(crate) struct Proof {
     as_follower: RefCell<Option<(Monotonic, Result<(), TierError>)>>,
 }
 
-impl<R: Runtime> Tiers<R> {
+impl Tiers {
     /// Finds out whose the store is, without a write.
     pub(crate) async fn standing(&self) -> Result<Standing, TierError> {
         let standing = self.find_standing().await?;

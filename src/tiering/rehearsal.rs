@@ -22,7 +22,6 @@ use coreline_cluster::controller::mirrors::{Link, LinkState, MirrorChange};
 use coreline_cluster::controller::{ClusterImage, ConfigResource, MetadataRecord};
 use coreline_config::racks::MIN_RACKS;
 use coreline_formats::ids::PartitionId;
-use coreline_io::Runtime;
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, Version};
 use std::ops::Range;
 use std::rc::Rc;
@@ -99,7 +98,7 @@ pub(crate) fn refusal() -> TierError {
     TierError::Blocked { cause: READS_ONLY.to_owned(), next_step: "disable tiered storage for the topic".to_owned() }
 }
 
-impl<R: Runtime> Tiers<R> {
+impl Tiers {
     /// Checks that this broker sees the store of production, whichever incarnation owns it.
     pub(crate) async fn check_production(&self) -> Result<(), TierError> {
         let found = Bucket::of_owner(Rc::clone(&self.bucket.store)).await?.ok_or_else(|| TierError::Blocked {

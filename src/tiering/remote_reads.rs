@@ -8,7 +8,7 @@ use crate::object_format::{Batches, Block, decode_index, records_by_time, select
 use crate::shard::Tiers;
 use bytes::Bytes;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_io::{Monotonic, Runtime};
+use coreline_io::Monotonic;
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
@@ -61,7 +61,7 @@ impl Readers {
     }
 }
 
-impl<R: Runtime> Tiers<R> {
+impl Tiers {
     async fn index(&self, id: PartitionId, entry: &Entry) -> Result<Bytes, TierError> {
         let part = Part::index(id, entry);
         let (led, kind) = (self.led(id)?, usize::from(entry.level.min(3)));

@@ -5,7 +5,7 @@ use crate::shard::Stats;
 use bytes::Bytes;
 use coreline_formats::ids::TopicId;
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, Version};
-use coreline_io::{Clock, within};
+use coreline_io::{Runtime, within};
 use coreline_pacing::rate_limiter::RateLimiter;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -24,16 +24,16 @@ pub struct Requests {
     pub bytes: u64,
 }
 
-pub(crate) struct Metered<C> {
-    pub(crate) clock: C,
+pub(crate) struct Metered {
+    pub(crate) clock: Runtime,
     pub(crate) store: Rc<dyn ObjectStore>,
     timeout: Duration,
     /// Only the requests are counted here.
     pub(crate) topics: Rc<RefCell<BTreeMap<TopicId, Stats>>>,
 }
 
-impl<C: Clock + Clone + 'static> Metered<C> {
-    pub(crate) fn new(clock: C, store: Rc<dyn ObjectStore>, timeout: Duration) -> Self {
+impl Metered {
+    pub(crate) fn new(clock: Runtime, store: Rc<dyn ObjectStore>, timeout: Duration) -> Self {
         Self { clock, store, timeout, topics: Rc::default() }
     }
 
@@ -60,7 +60,7 @@ impl<C: Clock + Clone + 'static> Metered<C> {
     }
 }
 
-impl<C: Clock + Clone + 'static> ObjectStore for Metered<C> {
+impl ObjectStore for Metered {
     fn get(&self, key: &str, range: Option<Range<u64>>) -> Response<Option<(Bytes, Version)>> {
         self.watch(
             key,
@@ -85,7 +85,7 @@ impl<C: Clock + Clone + 'static> ObjectStore for Metered<C> {
 }
 
 /// Waits until a quota lets a transfer of this size begin.
-pub(crate) async fn admit(quota: &RateLimiter, clock: &impl Clock, bytes: u64) {
+pub(crate) async fn admit(quota: &RateLimiter, clock: &Runtime, bytes: u64) {
     let wait = quota.book(clock.now().since_start(), bytes).begins_in;
     if !wait.is_zero() {
         clock.sleep(wait).await;

@@ -7,7 +7,6 @@ use crate::shard::{Led, Orphans, Tiers};
 use crate::upload::copies;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::retention::{LocalFacts, Policy};
-use coreline_io::Runtime;
 
 /// Returns what should stay on the local disk.
 pub(crate) fn local_policy(leadership: &Leadership) -> Policy {
@@ -26,7 +25,7 @@ pub(crate) fn local_policy(leadership: &Leadership) -> Policy {
     }
 }
 
-impl<R: Runtime> Tiers<R> {
+impl Tiers {
     /// Returns where the whole log begins after retention. Only whole objects expire, oldest first.
     async fn retained_start(&self, led: &Led, manifest: &Manifest, local: &LocalFacts) -> Result<i64, TierError> {
         let (config, now_ms) = (self.leadership(led)?.config, self.rt.wall_ms());

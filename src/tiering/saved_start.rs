@@ -7,7 +7,6 @@ use crate::TierError;
 use crate::manifest::Manifest;
 use crate::shard::{Led, Tiers};
 use coreline_cluster::controller::object_store::restore_of;
-use coreline_io::Runtime;
 
 pub(crate) const START: &str = "start";
 
@@ -22,7 +21,7 @@ pub(crate) struct SavedStart {
     pub(crate) is_own: bool,
 }
 
-impl<R: Runtime> Tiers<R> {
+impl Tiers {
     /// Saves the log start offset of a manifest that this leader has written, if it has risen.
     pub(crate) async fn save_start(&self, led: &Led, written: &Manifest) -> Result<(), TierError> {
         let Manifest { sequence, metadata_index, generation, start, .. } = *written;

@@ -193,14 +193,14 @@ pub(crate) fn report(job: &Job, error: Option<&TierError>) {
 }
 
 /// Tiered storage on one shard. It lives as long as the shard.
-pub struct Tiers<R: Runtime> {
-    pub(crate) rt: R,
+pub struct Tiers {
+    pub(crate) rt: Runtime,
     pub(crate) options: Options,
     pub(crate) bucket: Bucket,
     pub(crate) logs: Rc<dyn LocalLogs>,
-    pub(crate) blocks: Rc<Cache<R>>,
+    pub(crate) blocks: Rc<Cache>,
     /// Indexes and pages have memory of their own, so that blocks cannot displace them.
-    pub(crate) indexes: Rc<Cache<R>>,
+    pub(crate) indexes: Rc<Cache>,
     pub(crate) copy_pace: RateLimiter,
     /// The same quota, but it counts only the uploads of backups.
     backup_pace: RateLimiter,
@@ -216,22 +216,22 @@ pub struct Tiers<R: Runtime> {
     pub(crate) follower_check: Rc<Semaphore>,
     is_rehearsal: bool,
     pub(crate) jobs: Jobs,
-    metered: Rc<Metered<R>>,
+    metered: Rc<Metered>,
     led: RefCell<BTreeMap<PartitionId, Rc<Led>>>,
     loads: Rc<Semaphore>,
     backoff: RefCell<Backoff>,
 }
 
-impl<R: Runtime> std::fmt::Debug for Tiers<R> {
+impl std::fmt::Debug for Tiers {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Tiers").field("options", &self.options).finish_non_exhaustive()
     }
 }
 
-impl<R: Runtime> Tiers<R> {
+impl Tiers {
     /// Creates the state of a shard, without a request. All requests of a broker go through it, so a rehearsal can make no write.
     pub fn new(
-        rt: R,
+        rt: Runtime,
         store: Rc<dyn ObjectStore>,
         cluster_id: &str,
         logs: Rc<dyn LocalLogs>,

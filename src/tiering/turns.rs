@@ -8,7 +8,7 @@ use coreline_io::Runtime;
 pub const PIECE_BYTES: usize = 64 << 10;
 
 /// Lets requests run if the task has used up its turn, and then the group commit that they may have begun.
-pub async fn end_turn_if_due(rt: &impl Runtime, logs: &dyn LocalLogs, id: PartitionId) {
+pub async fn end_turn_if_due(rt: &Runtime, logs: &dyn LocalLogs, id: PartitionId) {
     if rt.should_yield() {
         rt.yield_now().await;
         logs.yield_to_producers(id).await;

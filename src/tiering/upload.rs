@@ -9,7 +9,6 @@ use crate::shard::{Led, Orphans, Tiers};
 use crate::turns::end_turn_if_due;
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_formats::log::retention::{LocalFacts, Policy};
-use coreline_io::Runtime;
 use coreline_io::objects::Condition;
 use std::rc::Rc;
 
@@ -43,7 +42,7 @@ pub(crate) fn lag(local: &LocalFacts, offset: i64) -> (u64, u64) {
     waiting.fold((0, 0), |(segments, bytes), pair| (segments + 1, bytes + pair[0].1))
 }
 
-impl<R: Runtime> Tiers<R> {
+impl Tiers {
     /// Returns the offset up to which records are due for upload: closed segments unless they are delayed, and all that is due
     /// for local deletion.
     async fn upload_limit(&self, led: &Led, local: &LocalFacts) -> Result<i64, TierError> {

@@ -11,7 +11,6 @@ use crate::TierError;
 use crate::shard::Tiers;
 use bytes::Bytes;
 use coreline_cluster::controller::object_store::CHOSEN_LOCATIONS;
-use coreline_io::Runtime;
 use coreline_io::objects::{Condition, ObjectError};
 use std::time::Duration;
 
@@ -19,7 +18,7 @@ use std::time::Duration;
 const POLLS: u32 = 20;
 const POLL: Duration = Duration::from_millis(250);
 
-impl<R: Runtime> Tiers<R> {
+impl Tiers {
     /// Returns once most brokers see the store with this location, or the metadata have a location.
     ///
     /// # Errors

@@ -11,7 +11,7 @@ use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_formats::protocol::usage::{CLIENTS_MAX, ITEMS_MAX, SHARE_TIMES, UsageRequest, UseTimes, VERSION};
 use coreline_formats::sealed;
 use coreline_io::sync::Semaphore;
-use coreline_io::{Clock, Disk, Monotonic, TaskGroup, Tasks, within};
+use coreline_io::{Monotonic, TaskGroup, within};
 use coreline_shards::ShardId;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -4,7 +4,7 @@ use crate::{Search, Task, Usage, UsageHost};
 use coreline_formats::ids::{LeaderEpoch, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::share::call;
 use coreline_formats::protocol::usage::{Measurement, Position};
-use coreline_io::{Clock, Monotonic, Tasks, within};
+use coreline_io::{Monotonic, within};
 use coreline_shards::ShardId;
 use coreline_store::Outlook;
 use futures_util::future::join_all;

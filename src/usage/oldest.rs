@@ -12,7 +12,7 @@ use crate::{UsageHost, number_of};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::batch::{RecordBatchHeader, for_each_record};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
-use coreline_io::{Clock, Monotonic, Tasks};
+use coreline_io::Monotonic;
 use coreline_share_groups::backlog::Backlog;
 use coreline_share_groups::batch_acquisition::Batches;
 use coreline_store::{Isolation, ReadRequest, ReadResult};

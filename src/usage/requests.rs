@@ -9,7 +9,6 @@ use coreline_formats::protocol::usage::{
     CLIENTS, CLIENTS_MAX, GROUP, GROUPS, ITEMS_MAX, Lag, MEASURE, MEASURE_ALL, SHARE_TIMES, TOPICS, TopicClient,
     TopicUse, UsageRequest, UsageResponse,
 };
-use coreline_io::Tasks;
 use coreline_security::acl_binding::Operation;
 use coreline_security::{Resource, Rights};
 use coreline_shards::ShardId;

@@ -19,7 +19,7 @@ pub(crate) struct Rounds {
 
 impl Rounds {
     /// Waits for a round that begins after this call, unless that takes longer than `patience`.
-    pub(crate) async fn refresh(&self, runtime: &impl Runtime, patience: Duration) {
+    pub(crate) async fn refresh(&self, runtime: &Runtime, patience: Duration) {
         let round = self.begun.get() + 1;
         self.wanted.set(round);
         self.changed.notify_all();
@@ -29,7 +29,7 @@ impl Rounds {
     }
 
     /// Waits until the next round should begin, which is `due` unless somebody waits for it.
-    pub(crate) async fn begin(&self, runtime: &impl Runtime, due: Monotonic) {
+    pub(crate) async fn begin(&self, runtime: &Runtime, due: Monotonic) {
         within(runtime, due.since(runtime.now()), self.until(|| self.wanted.get() > self.begun.get())).await;
         let pause = self.not_before.get().since(runtime.now());
         if !pause.is_zero() {

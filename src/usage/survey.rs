@@ -13,7 +13,6 @@ use coreline_coordinators::groups::GroupPositions;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
 use coreline_formats::protocol::usage::{Lag, MEASURE, MEASURE_ALL, Measurement, Position, UsageRequest, VERSION};
-use coreline_io::{Clock, Tasks};
 use coreline_share_groups::driver::share_partitions;
 use futures_util::future::join_all;
 use std::cell::{Cell, RefCell};

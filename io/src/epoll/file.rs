@@ -4,7 +4,7 @@ use super::EpollRuntime;
 use super::buffer::{AlignedBuffer, Held};
 use crate::BLOCK;
 use crate::counters::add;
-use crate::disk::{File, OpenOptions};
+use crate::disk::OpenOptions;
 use crate::error::{IoError, IoResult, WriteSyncError};
 use crate::linux::{OtherDisk, Parts, check_directory, checked_len, parent_of};
 use bytes::Bytes;
@@ -62,7 +62,7 @@ fn close(file: Arc<std::fs::File>) -> io::Result<()> {
 }
 
 impl EpollRuntime {
-    /// Implements [`crate::Disk::open`].
+    /// Implements [`crate::Runtime::open`].
     pub(crate) async fn open(&self, path: &Path, options: OpenOptions) -> IoResult<EpollFile> {
         let direct = self.is_direct(parent_of(path)).await?;
         let (owned, disk) = (path.to_path_buf(), self.0.other_disks.of(path).cloned());
@@ -118,15 +118,13 @@ impl EpollFile {
         let written = self.call("write", move |file| file.write_all_at(buffer.as_ref(), offset)).await;
         written.map_err(|error| error.at(offset))
     }
-}
 
-impl File for EpollFile {
     /// ```text
     ///        start      offset               offset + len
     ///          |--- skip --|------- len ---------|
     ///          |------------- wanted ------------|------| to the end of the block
     /// ```
-    async fn read_at(&self, offset: u64, len: usize) -> IoResult<Bytes> {
+    pub(crate) async fn read_at(&self, offset: u64, len: usize) -> IoResult<Bytes> {
         let skip = (offset % BLOCK as u64) as usize;
         let (start, wanted) = (offset - skip as u64, skip + len);
         let mut bytes = Bytes::new();
@@ -144,7 +142,7 @@ impl File for EpollFile {
         Ok(bytes)
     }
 
-    async fn read_large_at(&self, offset: u64, len: usize, step: usize) -> IoResult<Bytes> {
+    pub(crate) async fn read_large_at(&self, offset: u64, len: usize, step: usize) -> IoResult<Bytes> {
         let runtime = &self.runtime.0;
         let helped = self.runtime.helped();
         let read = runtime.other_disks.large_reads(self.disk.as_ref()).read(self.shared(), offset, len, step).await;
@@ -156,7 +154,7 @@ impl File for EpollFile {
         Ok(bytes)
     }
 
-    async fn write_at(&self, offset: u64, parts: &[Bytes]) -> IoResult<()> {
+    pub(crate) async fn write_at(&self, offset: u64, parts: &[Bytes]) -> IoResult<()> {
         let total = checked_len(offset, parts);
         if let [whole] = parts
             && whole.as_ptr().addr().is_multiple_of(BLOCK)
@@ -177,7 +175,7 @@ impl File for EpollFile {
         Ok(())
     }
 
-    async fn write_and_sync(&self, offset: u64, parts: &[Bytes]) -> Result<(), WriteSyncError> {
+    pub(crate) async fn write_and_sync(&self, offset: u64, parts: &[Bytes]) -> Result<(), WriteSyncError> {
         let runtime = &self.runtime.0;
         let len = checked_len(offset, parts);
         let (_held, _helped) = (Held::new(len, &runtime.held), self.runtime.helped());
@@ -188,31 +186,31 @@ impl File for EpollFile {
         written.map_err(|failure| failure.at(&self.path, offset))
     }
 
-    async fn sync_data(&self) -> IoResult<()> {
+    pub(crate) async fn sync_data(&self) -> IoResult<()> {
         add(&self.runtime.0.counters.syncs, 1);
         self.call("fdatasync", std::fs::File::sync_data).await
     }
 
-    async fn truncate(&self, len: u64) -> IoResult<()> {
+    pub(crate) async fn truncate(&self, len: u64) -> IoResult<()> {
         self.call("truncate", move |file| file.set_len(len)).await.map_err(|error| error.at(len))
     }
 
-    async fn reserve(&self, len: u64) -> IoResult<()> {
+    pub(crate) async fn reserve(&self, len: u64) -> IoResult<()> {
         self.call("fallocate", move |file| reserve(file, len)).await.map_err(|error| error.at(len))
     }
 
-    async fn has_other_names(&self) -> IoResult<bool> {
+    pub(crate) async fn has_other_names(&self) -> IoResult<bool> {
         let metadata = self.shared().metadata();
         metadata.map(|metadata| metadata.nlink() > 1).map_err(|cause| IoError::new("fstat", cause).on(&self.path))
     }
 
-    async fn size(&self) -> IoResult<u64> {
+    pub(crate) async fn size(&self) -> IoResult<u64> {
         // The kernel has the metadata of an open file in memory, so this does not wait for the disk.
         let metadata = self.shared().metadata();
         metadata.map(|metadata| metadata.len()).map_err(|cause| IoError::new("fstat", cause).on(&self.path))
     }
 
-    async fn close(mut self) -> IoResult<()> {
+    pub(crate) async fn close(mut self) -> IoResult<()> {
         let Some(file) = self.file.take() else { return Ok(()) };
         let closed = self.runtime.run_blocking_for(self.disk.as_ref(), move || close(file)).await;
         closed.map_err(|cause| IoError::new("close", cause).on(&self.path))

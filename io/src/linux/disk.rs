@@ -1,13 +1,12 @@
-//! Implements [`Disk`]: each backend opens files itself, and runs all other calls on its helper threads.
+//! The file system: each backend opens files itself, and runs all other calls on its helper threads.
 
 use super::file::LinuxFile;
 use super::file_calls::{self, LinuxLock};
 use super::other_disks::{OtherDisks, unless_fenced};
 use super::runtime::{LinuxRuntime, with_backend};
 use crate::counters::add;
-use crate::disk::{DirContents, DirEntry, Disk, OpenOptions, PickFiles};
+use crate::disk::{DirContents, DirEntry, OpenOptions, PickFiles};
 use crate::error::{IoError, IoResult};
-use crate::runtime::Tasks;
 use bytes::Bytes;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -38,13 +37,8 @@ impl LinuxRuntime {
         let result = self.run_blocking(path, move || call(&owned)).await;
         result.map_err(|cause| IoError::new(operation, cause).on(path))
     }
-}
 
-impl Disk for LinuxRuntime {
-    type File = LinuxFile;
-    type Lock = LinuxLock;
-
-    async fn open(&self, path: &Path, options: OpenOptions) -> IoResult<LinuxFile> {
+    pub(crate) async fn open(&self, path: &Path, options: OpenOptions) -> IoResult<LinuxFile> {
         let makes = options.create || options.create_new || options.truncate;
         assert!(!(options.read_only && makes), "a file opened read-only cannot be created or truncated");
         unless_fenced(self.other_disks().of(path)).await;
@@ -54,110 +48,110 @@ impl Disk for LinuxRuntime {
         }
     }
 
-    async fn read_file(&self, path: &Path) -> IoResult<Vec<u8>> {
+    pub(crate) async fn read_file(&self, path: &Path) -> IoResult<Vec<u8>> {
         self.call("read", path, |path| std::fs::read(path)).await
     }
 
-    async fn write_file_atomic(&self, path: &Path, contents: &[u8]) -> IoResult<()> {
+    pub(crate) async fn write_file_atomic(&self, path: &Path, contents: &[u8]) -> IoResult<()> {
         let mut copy = Vec::with_capacity(contents.len());
         for piece in contents.chunks(COPIED_AT_ONCE) {
-            if !copy.is_empty() {
-                self.yield_if_due().await;
+            if !copy.is_empty() && self.should_yield() {
+                self.yield_now().await;
             }
             copy.extend_from_slice(piece);
         }
         self.write_large_file_atomic(path, copy.into()).await
     }
 
-    async fn write_large_file_atomic(&self, path: &Path, contents: Bytes) -> IoResult<()> {
+    pub(crate) async fn write_large_file_atomic(&self, path: &Path, contents: Bytes) -> IoResult<()> {
         self.call("write", path, move |path| file_calls::write_file_atomic(path, &contents)).await
     }
 
-    async fn create_dir_all(&self, path: &Path) -> IoResult<()> {
+    pub(crate) async fn create_dir_all(&self, path: &Path) -> IoResult<()> {
         self.call("create directory", path, |path| std::fs::create_dir_all(path)).await
     }
 
-    async fn list_dir(&self, path: &Path) -> IoResult<Vec<DirEntry>> {
+    pub(crate) async fn list_dir(&self, path: &Path) -> IoResult<Vec<DirEntry>> {
         self.call("list", path, file_calls::list_dir).await
     }
 
-    async fn read_dirs(&self, dirs: Vec<PathBuf>, pick: PickFiles) -> Vec<IoResult<DirContents>> {
+    pub(crate) async fn read_dirs(&self, dirs: Vec<PathBuf>, pick: PickFiles) -> Vec<IoResult<DirContents>> {
         let first = dirs.first().cloned().unwrap_or_default();
         self.run_blocking(&first, move || file_calls::read_dirs(&dirs, pick)).await
     }
 
-    async fn file_lens(&self, paths: Vec<PathBuf>) -> Vec<IoResult<u64>> {
+    pub(crate) async fn file_lens(&self, paths: Vec<PathBuf>) -> Vec<IoResult<u64>> {
         let first = paths.first().cloned().unwrap_or_default();
         self.run_blocking(&first, move || file_calls::file_lens(&paths)).await
     }
 
-    async fn rename(&self, from: &Path, to: &Path) -> IoResult<()> {
+    pub(crate) async fn rename(&self, from: &Path, to: &Path) -> IoResult<()> {
         let to = to.to_path_buf();
         self.call("rename", from, move |from| std::fs::rename(from, &to)).await
     }
 
-    async fn modified_ms(&self, path: &Path) -> IoResult<i64> {
+    pub(crate) async fn modified_ms(&self, path: &Path) -> IoResult<i64> {
         self.call("stat", path, file_calls::modified_ms).await
     }
 
-    async fn set_modified_ms(&self, path: &Path, modified_ms: i64) -> IoResult<()> {
+    pub(crate) async fn set_modified_ms(&self, path: &Path, modified_ms: i64) -> IoResult<()> {
         self.call("set the time of", path, move |path| file_calls::set_modified_ms(path, modified_ms)).await
     }
 
-    async fn remove_file(&self, path: &Path) -> IoResult<()> {
+    pub(crate) async fn remove_file(&self, path: &Path) -> IoResult<()> {
         self.call("remove", path, |path| std::fs::remove_file(path)).await
     }
 
-    async fn remove_dir_all(&self, path: &Path) -> IoResult<()> {
+    pub(crate) async fn remove_dir_all(&self, path: &Path) -> IoResult<()> {
         self.call("remove", path, |path| std::fs::remove_dir_all(path)).await
     }
 
-    async fn sync_dir(&self, path: &Path) -> IoResult<()> {
+    pub(crate) async fn sync_dir(&self, path: &Path) -> IoResult<()> {
         self.call("fsync", path, file_calls::sync_dir).await
     }
 
-    async fn write_new_files(&self, files: Vec<(PathBuf, Vec<u8>)>) -> IoResult<()> {
+    pub(crate) async fn write_new_files(&self, files: Vec<(PathBuf, Vec<u8>)>) -> IoResult<()> {
         let Some(first) = files.first().map(|(path, _)| path.clone()) else { return Ok(()) };
         self.call("create files", &first, move |_| file_calls::write_new_files(&files)).await
     }
 
-    async fn sync_file_system(&self, path: &Path) -> IoResult<()> {
+    pub(crate) async fn sync_file_system(&self, path: &Path) -> IoResult<()> {
         add(&self.cells().syncs, 1);
         self.call("syncfs", path, file_calls::sync_file_system).await
     }
 
-    async fn watch_file_system(&self, dir: &Path) -> IoResult<()> {
+    pub(crate) async fn watch_file_system(&self, dir: &Path) -> IoResult<()> {
         self.call("open", dir, file_calls::watch_file_system).await
     }
 
-    fn dirty_bytes(&self) -> u64 {
+    pub(crate) fn dirty_bytes(&self) -> u64 {
         // The kernel answers from counters, without a disk or a lock.
         let text = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
         let kib = text.lines().find_map(|line| line.strip_prefix("Dirty:")?.split_whitespace().next()?.parse().ok());
         kib.map_or(0, |kib: u64| kib << 10)
     }
 
-    fn try_lock(&self, path: &Path) -> IoResult<LinuxLock> {
+    pub(crate) fn try_lock(&self, path: &Path) -> IoResult<LinuxLock> {
         file_calls::try_lock(path)
     }
 
-    fn fence(&self, dir: &Path) {
+    pub(crate) fn fence(&self, dir: &Path) {
         self.other_disks().fence(dir);
     }
 
-    async fn free_bytes(&self, path: &Path) -> IoResult<u64> {
+    pub(crate) async fn free_bytes(&self, path: &Path) -> IoResult<u64> {
         self.call("statvfs", path, file_calls::free_bytes).await
     }
 
-    async fn total_bytes(&self, path: &Path) -> IoResult<u64> {
+    pub(crate) async fn total_bytes(&self, path: &Path) -> IoResult<u64> {
         self.call("statvfs", path, file_calls::total_bytes).await
     }
 
-    fn boot_id(&self) -> String {
+    pub(crate) fn boot_id(&self) -> String {
         crate::kernel::boot_id()
     }
 
-    fn buffer_bytes(&self) -> usize {
+    pub(crate) fn buffer_bytes(&self) -> usize {
         with_backend!(self, runtime => runtime.buffer_bytes())
     }
 }

@@ -1,7 +1,6 @@
 //! A file of either backend.
 
 use super::other_disks::unless_fenced;
-use crate::disk::File;
 use crate::epoll::EpollFile;
 use crate::error::{IoResult, WriteSyncError};
 use crate::uring::UringFile;
@@ -9,7 +8,7 @@ use bytes::Bytes;
 
 /// A file on a real disk.
 #[derive(Debug)]
-pub enum LinuxFile {
+pub(crate) enum LinuxFile {
     /// Accessed through io_uring.
     Uring(UringFile),
     /// Accessed by helper threads.
@@ -27,57 +26,55 @@ macro_rules! with_file {
 }
 
 impl LinuxFile {
-    /// Never returns if the file's disk is [fenced](crate::Disk::fence).
+    /// Never returns if the file's disk is [fenced](crate::Runtime::fence).
     async fn unless_fenced(&self) {
         unless_fenced(with_file!(self, file => file.disk.as_ref())).await;
     }
-}
 
-impl File for LinuxFile {
-    async fn read_at(&self, offset: u64, len: usize) -> IoResult<Bytes> {
+    pub(crate) async fn read_at(&self, offset: u64, len: usize) -> IoResult<Bytes> {
         self.unless_fenced().await;
         with_file!(self, file => file.read_at(offset, len).await)
     }
 
-    async fn read_large_at(&self, offset: u64, len: usize, step: usize) -> IoResult<Bytes> {
+    pub(crate) async fn read_large_at(&self, offset: u64, len: usize, step: usize) -> IoResult<Bytes> {
         self.unless_fenced().await;
         with_file!(self, file => file.read_large_at(offset, len, step).await)
     }
 
-    async fn write_at(&self, offset: u64, parts: &[Bytes]) -> IoResult<()> {
+    pub(crate) async fn write_at(&self, offset: u64, parts: &[Bytes]) -> IoResult<()> {
         self.unless_fenced().await;
         with_file!(self, file => file.write_at(offset, parts).await)
     }
 
-    async fn write_and_sync(&self, offset: u64, parts: &[Bytes]) -> Result<(), WriteSyncError> {
+    pub(crate) async fn write_and_sync(&self, offset: u64, parts: &[Bytes]) -> Result<(), WriteSyncError> {
         self.unless_fenced().await;
         with_file!(self, file => file.write_and_sync(offset, parts).await)
     }
 
-    async fn sync_data(&self) -> IoResult<()> {
+    pub(crate) async fn sync_data(&self) -> IoResult<()> {
         self.unless_fenced().await;
         with_file!(self, file => file.sync_data().await)
     }
 
-    async fn truncate(&self, len: u64) -> IoResult<()> {
+    pub(crate) async fn truncate(&self, len: u64) -> IoResult<()> {
         self.unless_fenced().await;
         with_file!(self, file => file.truncate(len).await)
     }
 
-    async fn reserve(&self, len: u64) -> IoResult<()> {
+    pub(crate) async fn reserve(&self, len: u64) -> IoResult<()> {
         self.unless_fenced().await;
         with_file!(self, file => file.reserve(len).await)
     }
 
-    async fn size(&self) -> IoResult<u64> {
+    pub(crate) async fn size(&self) -> IoResult<u64> {
         with_file!(self, file => file.size().await)
     }
 
-    async fn has_other_names(&self) -> IoResult<bool> {
+    pub(crate) async fn has_other_names(&self) -> IoResult<bool> {
         with_file!(self, file => file.has_other_names().await)
     }
 
-    async fn close(self) -> IoResult<()> {
+    pub(crate) async fn close(self) -> IoResult<()> {
         with_file!(self, file => file.close().await)
     }
 }

@@ -213,7 +213,7 @@ fn statvfs(path: &Path) -> io::Result<libc::statvfs> {
 
 /// An exclusive lock on a file (`flock`). Dropping it releases the lock, and so does the end of the process.
 #[derive(Debug)]
-pub struct LinuxLock {
+pub(crate) struct LinuxLock {
     _file: fs::File,
 }
 

@@ -1,4 +1,4 @@
-//! Real machines: [`LinuxRuntime`], and what its two backends share.
+//! Real machines: what the two backends of a [`Runtime`](crate::Runtime) on Linux share.
 //!
 //! | | `uring` | `epoll` |
 //! | --- | --- | --- |
@@ -35,8 +35,9 @@ mod turns;
 mod zero_copy;
 
 pub use durable::DurableWrites;
-pub use file::LinuxFile;
-pub use file_calls::{LinuxLock, free_bytes};
+pub(crate) use file::LinuxFile;
+pub(crate) use file_calls::LinuxLock;
+pub use file_calls::free_bytes;
 pub(crate) use host::thread_cpu_nanos;
 pub use host::{
     HostProblem, ProcessUsed, check_directory, check_io_uring, expect_growth, give_back_freed_memory,
@@ -44,9 +45,9 @@ pub use host::{
 };
 pub use idle_polling::Polling;
 pub use options::{Backend, LinuxOptions};
-pub use runtime::LinuxRuntime;
+pub(crate) use runtime::LinuxRuntime;
 pub(crate) use stalls::STALL;
-pub use streams::{LinuxListener, LinuxParcel, LinuxStream};
+pub(crate) use streams::{LinuxListener, LinuxParcel, LinuxStream};
 pub use zero_copy::ZeroCopy;
 
 pub(crate) use entropy::EntropyPool;

@@ -45,7 +45,7 @@ impl OtherDisk {
     }
 }
 
-/// Never returns if the disk is [fenced](crate::Disk::fence).
+/// Never returns if the disk is [fenced](crate::Runtime::fence).
 pub(crate) async fn unless_fenced(disk: Option<&Rc<OtherDisk>>) {
     if disk.is_some_and(|disk| disk.is_fenced.get()) {
         std::future::pending::<()>().await;

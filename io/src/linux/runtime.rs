@@ -6,7 +6,7 @@ use super::stalls::Stalls;
 use crate::counters::{CounterCells, Counters};
 use crate::epoll::EpollRuntime;
 use crate::error::{IoError, IoResult};
-use crate::runtime::{Clock, Entropy, JoinHandle, Meter, Monotonic, TaskGroup, Tasks};
+use crate::runtime::{AnyRuntime, JoinHandle, Monotonic, Runtime, TaskGroup};
 use crate::sync::oneshot;
 use crate::uring::UringRuntime;
 use futures_util::future::{Either, LocalBoxFuture};
@@ -18,7 +18,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 ///
 /// One type for both backends, so that everything above is compiled once. A call costs one comparison more.
 #[derive(Clone, Debug)]
-pub enum LinuxRuntime {
+pub(crate) enum LinuxRuntime {
     /// On io_uring.
     Uring(UringRuntime),
     /// On an epoll set and helper threads.
@@ -42,12 +42,30 @@ fn process_start() -> Instant {
     *START.get_or_init(Instant::now)
 }
 
-impl LinuxRuntime {
-    /// Returns the number of unfinished tasks.
-    pub fn tasks(&self) -> usize {
-        with_backend!(self, runtime => runtime.tasks())
+impl From<UringRuntime> for Runtime {
+    fn from(runtime: UringRuntime) -> Self {
+        LinuxRuntime::Uring(runtime).into()
     }
+}
 
+impl From<EpollRuntime> for Runtime {
+    fn from(runtime: EpollRuntime) -> Self {
+        LinuxRuntime::Epoll(runtime).into()
+    }
+}
+
+impl Runtime {
+    /// Returns the number of unfinished tasks. Panics in the simulation, which does not count them by shard.
+    pub fn tasks(&self) -> usize {
+        match &self.0 {
+            AnyRuntime::Linux(runtime) => with_backend!(runtime, runtime => runtime.tasks()),
+            #[cfg(feature = "sim")]
+            AnyRuntime::Sim(_) => panic!("only a real runtime counts its tasks"),
+        }
+    }
+}
+
+impl LinuxRuntime {
     pub(super) fn cells(&self) -> &CounterCells {
         with_backend!(self, runtime => runtime.counters())
     }
@@ -65,12 +83,12 @@ impl LinuxRuntime {
 /// The longest sleep: a century. `Instant` cannot represent every time.
 const SLEEP_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
 
-impl Clock for LinuxRuntime {
-    fn now(&self) -> Monotonic {
+impl LinuxRuntime {
+    pub(crate) fn now(&self) -> Monotonic {
         Monotonic { nanos: u64::try_from(process_start().elapsed().as_nanos()).unwrap_or(u64::MAX) }
     }
 
-    fn wall_ms(&self) -> i64 {
+    pub(crate) fn wall_ms(&self) -> i64 {
         match SystemTime::now().duration_since(UNIX_EPOCH) {
             Ok(since) => i64::try_from(since.as_millis()).unwrap_or(i64::MAX),
             // The host's clock is before 1970: report it as it is.
@@ -78,23 +96,19 @@ impl Clock for LinuxRuntime {
         }
     }
 
-    fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + 'static {
+    pub(crate) fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + use<> {
         let duration = duration.min(SLEEP_MAX);
         match self {
             Self::Uring(runtime) => Either::Left(runtime.sleep(duration)),
             Self::Epoll(runtime) => Either::Right(runtime.sleep(duration)),
         }
     }
-}
 
-impl Entropy for LinuxRuntime {
-    fn next_u64(&self) -> u64 {
+    pub(crate) fn next_u64(&self) -> u64 {
         with_backend!(self, runtime => runtime.entropy()).next_u64()
     }
-}
 
-impl Tasks for LinuxRuntime {
-    fn spawn<T: 'static>(
+    pub(crate) fn spawn<T: 'static>(
         &self,
         group: TaskGroup,
         name: &'static str,
@@ -107,22 +121,20 @@ impl Tasks for LinuxRuntime {
         JoinHandle::receiving(receiver)
     }
 
-    async fn yield_now(&self) {
+    pub(crate) async fn yield_now(&self) {
         with_backend!(self, runtime => runtime.yield_now().await);
     }
 
-    fn should_yield(&self) -> bool {
+    pub(crate) fn should_yield(&self) -> bool {
         with_backend!(self, runtime => runtime.should_yield())
     }
 
-    fn longest_stall_between(&self, from: Monotonic, to: Monotonic) -> Option<(&'static str, Duration)> {
+    pub(crate) fn longest_stall_between(&self, from: Monotonic, to: Monotonic) -> Option<(&'static str, Duration)> {
         let at = |time: Monotonic| process_start() + time.since_start();
         self.stalls().longest_between(at(from), at(to)).map(|stall| (stall.task, stall.took))
     }
-}
 
-impl Meter for LinuxRuntime {
-    fn backend(&self) -> &'static str {
+    pub(crate) fn backend(&self) -> &'static str {
         let backend = match self {
             Self::Uring(_) => Backend::Uring,
             Self::Epoll(_) => Backend::Epoll,
@@ -130,11 +142,11 @@ impl Meter for LinuxRuntime {
         backend.name()
     }
 
-    fn counters(&self) -> Counters {
+    pub(crate) fn counters(&self) -> Counters {
         self.cells().snapshot()
     }
 
-    fn stalled(&self) -> (u64, Duration) {
+    pub(crate) fn stalled(&self) -> (u64, Duration) {
         (self.stalls().count(), self.stalls().longest())
     }
 }

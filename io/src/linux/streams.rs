@@ -8,7 +8,7 @@ use super::zero_copy::Loans;
 use crate::counters::add;
 use crate::error::{IoError, IoErrorKind, IoResult};
 use crate::keepalive;
-use crate::net::{ListenOptions, Listener, Net, Stream};
+use crate::net::{ListenOptions, Stream};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use std::cell::{Cell, LazyCell};
@@ -25,7 +25,7 @@ const PARTS_MAX: usize = 1024;
 
 /// A connection over TCP.
 #[derive(Debug)]
-pub struct LinuxStream {
+pub(crate) struct LinuxStream {
     socket: Registered,
     peer: SocketAddr,
     /// The current value of `SO_RCVLOWAT`.
@@ -36,14 +36,14 @@ pub struct LinuxStream {
 
 /// A listening socket.
 #[derive(Debug)]
-pub struct LinuxListener {
+pub(crate) struct LinuxListener {
     socket: Registered,
     address: SocketAddr,
 }
 
 /// A connection that is being moved between two shards.
 #[derive(Debug)]
-pub struct LinuxParcel {
+pub(crate) struct LinuxParcel {
     fd: OwnedFd,
     loans: Loans,
     peer: SocketAddr,
@@ -333,14 +333,12 @@ impl Stream for LinuxStream {
     }
 }
 
-impl Listener for LinuxListener {
-    type Stream = LinuxStream;
-
-    fn local_addr(&self) -> SocketAddr {
+impl LinuxListener {
+    pub(crate) fn local_addr(&self) -> SocketAddr {
         self.address
     }
 
-    async fn accept(&self) -> IoResult<LinuxStream> {
+    pub(crate) async fn accept(&self) -> IoResult<LinuxStream> {
         loop {
             self.socket.sockets().yield_if_slice_is_over().await;
             self.socket.readable().await;
@@ -364,17 +362,13 @@ impl Listener for LinuxListener {
     }
 }
 
-impl Net for LinuxRuntime {
-    type Stream = LinuxStream;
-    type Listener = LinuxListener;
-    type Parcel = LinuxParcel;
-
-    async fn listen(&self, address: SocketAddr, options: ListenOptions) -> IoResult<LinuxListener> {
+impl LinuxRuntime {
+    pub(crate) async fn listen(&self, address: SocketAddr, options: ListenOptions) -> IoResult<LinuxListener> {
         let (socket, bound) = bind(address, options).map_err(|cause| on_address("listen", address, &cause))?;
         Ok(LinuxListener { socket: self.sockets()?.register(socket.into(), Loans::default())?, address: bound })
     }
 
-    async fn connect(&self, address: SocketAddr) -> IoResult<LinuxStream> {
+    pub(crate) async fn connect(&self, address: SocketAddr) -> IoResult<LinuxStream> {
         let fail = |cause: io::Error| on_address("connect", address, &cause);
         let sockets = self.sockets()?;
         let socket = new_socket(address).map_err(fail)?;
@@ -404,7 +398,7 @@ impl Net for LinuxRuntime {
         Ok(stream)
     }
 
-    fn pack(&self, stream: LinuxStream) -> LinuxParcel {
+    pub(crate) fn pack(&self, stream: LinuxStream) -> LinuxParcel {
         // No read or write can be in progress: they borrow the stream, and this takes it by value.
         if stream.set_low_water(1).is_err() {
             // With the wrong low-water mark the next owner might wait for ever.
@@ -414,7 +408,7 @@ impl Net for LinuxRuntime {
         LinuxParcel { fd, loans, peer: stream.peer }
     }
 
-    fn unpack(&self, parcel: LinuxParcel) -> IoResult<LinuxStream> {
+    pub(crate) fn unpack(&self, parcel: LinuxParcel) -> IoResult<LinuxStream> {
         LinuxStream::attach(&self.sockets()?, parcel)
     }
 }

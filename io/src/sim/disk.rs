@@ -1,4 +1,4 @@
-//! The disk of a node: implements [`Disk`] and [`File`] with file images (`image`) and a directory tree (`tree`).
+//! The disk of a node: file images (`image`) and a directory tree (`tree`).
 
 use super::CrashKind;
 use super::core::Core;
@@ -9,7 +9,7 @@ use super::rng::{SimRng, nanos_of};
 use super::runtime::SimRuntime;
 use super::tree::{Dir, Node};
 use crate::sync::oneshot;
-use crate::{BLOCK, Clock, DirContents, DirEntry, Disk, File, IoError, IoErrorKind, IoResult, OpenOptions, PickFiles};
+use crate::{BLOCK, DirContents, DirEntry, IoError, IoErrorKind, IoResult, OpenOptions, PickFiles, WriteSyncError};
 use bytes::Bytes;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -237,7 +237,7 @@ impl SimRuntime {
         &self.node.disk
     }
 
-    /// Never returns if `path` is [fenced](Disk::fence).
+    /// Never returns if `path` is [fenced](crate::Runtime::fence).
     async fn unless_fenced(&self, path: &Path) {
         if self.is_fenced(path) {
             std::future::pending::<()>().await;
@@ -332,26 +332,21 @@ impl SimRuntime {
         }
         Ok(file)
     }
-}
 
-impl Disk for SimRuntime {
-    type File = SimFile;
-    type Lock = SimLock;
-
-    async fn open(&self, path: &Path, options: OpenOptions) -> IoResult<SimFile> {
+    pub(crate) async fn open(&self, path: &Path, options: OpenOptions) -> IoResult<SimFile> {
         let opened = self.submit(DiskOp::Open, "open", path, move |e| e.of(|| e.rt.open_now(e.path, options)));
         let image = opened.await?;
         Ok(SimFile { rt: self.clone(), path: path.to_path_buf(), image, options })
     }
 
-    async fn read_file(&self, path: &Path) -> IoResult<Vec<u8>> {
+    pub(crate) async fn read_file(&self, path: &Path) -> IoResult<Vec<u8>> {
         self.submit(DiskOp::Read, "read", path, |e| {
             e.of(|| Ok(e.read(&e.root().find_file(e.path)?, 0, usize::MAX)?.to_vec()))
         })
         .await
     }
 
-    async fn write_file_atomic(&self, path: &Path, contents: &[u8]) -> IoResult<()> {
+    pub(crate) async fn write_file_atomic(&self, path: &Path, contents: &[u8]) -> IoResult<()> {
         let name = path.file_name().map(|n| n.to_string_lossy().into_owned()).unwrap_or_default();
         let temporary = path.with_file_name(format!("{name}.tmp"));
         let replaced = self.replace_file(&temporary, path, contents.to_vec()).await;
@@ -362,7 +357,7 @@ impl Disk for SimRuntime {
         self.sync_dir(path.parent().unwrap_or(Path::new("/"))).await
     }
 
-    async fn create_dir_all(&self, path: &Path) -> IoResult<()> {
+    pub(crate) async fn create_dir_all(&self, path: &Path) -> IoResult<()> {
         let create = |e: &Effect<'_>| {
             if e.root().find_dir(e.path).is_err() {
                 e.rt.disk().faults.borrow().take_inode()?;
@@ -372,7 +367,7 @@ impl Disk for SimRuntime {
         self.submit(DiskOp::Meta, "create directory", path, move |e| e.of(|| create(e))).await
     }
 
-    async fn list_dir(&self, path: &Path) -> IoResult<Vec<DirEntry>> {
+    pub(crate) async fn list_dir(&self, path: &Path) -> IoResult<Vec<DirEntry>> {
         let mut entries = self
             .submit(DiskOp::Meta, "list directory", path, |e| {
                 e.of(|| {
@@ -388,7 +383,7 @@ impl Disk for SimRuntime {
         Ok(entries)
     }
 
-    async fn read_dirs(&self, dirs: Vec<PathBuf>, pick: PickFiles) -> Vec<IoResult<DirContents>> {
+    pub(crate) async fn read_dirs(&self, dirs: Vec<PathBuf>, pick: PickFiles) -> Vec<IoResult<DirContents>> {
         let mut all = Vec::with_capacity(dirs.len());
         for dir in dirs {
             all.push(self.read_dir(&dir, pick).await);
@@ -396,7 +391,7 @@ impl Disk for SimRuntime {
         all
     }
 
-    async fn file_lens(&self, paths: Vec<PathBuf>) -> Vec<IoResult<u64>> {
+    pub(crate) async fn file_lens(&self, paths: Vec<PathBuf>) -> Vec<IoResult<u64>> {
         let mut all = Vec::with_capacity(paths.len());
         for path in &paths {
             let len = self.submit(DiskOp::Meta, "stat", path, |e| e.of(|| Ok(e.root().find_file(e.path)?.size())));
@@ -405,17 +400,17 @@ impl Disk for SimRuntime {
         all
     }
 
-    async fn rename(&self, from: &Path, to: &Path) -> IoResult<()> {
+    pub(crate) async fn rename(&self, from: &Path, to: &Path) -> IoResult<()> {
         assert_eq!(mount_of(from), mount_of(to), "rename {} to another file system", from.display());
         let to = to.to_path_buf();
         self.submit(DiskOp::Meta, "rename", from, move |e| e.of(|| e.root().rename(e.path, &to))).await
     }
 
-    async fn modified_ms(&self, path: &Path) -> IoResult<i64> {
+    pub(crate) async fn modified_ms(&self, path: &Path) -> IoResult<i64> {
         self.submit(DiskOp::Meta, "stat", path, |e| e.of(|| Ok(e.root().find_file(e.path)?.modified_ms()))).await
     }
 
-    async fn set_modified_ms(&self, path: &Path, modified_ms: i64) -> IoResult<()> {
+    pub(crate) async fn set_modified_ms(&self, path: &Path, modified_ms: i64) -> IoResult<()> {
         self.submit(DiskOp::Meta, "set the time of", path, move |e| {
             e.of(|| {
                 e.root().find_file(e.path)?.set_modified_ms(modified_ms);
@@ -425,15 +420,15 @@ impl Disk for SimRuntime {
         .await
     }
 
-    async fn remove_file(&self, path: &Path) -> IoResult<()> {
+    pub(crate) async fn remove_file(&self, path: &Path) -> IoResult<()> {
         self.submit(DiskOp::Meta, "remove", path, |e| e.of(|| e.root().remove_file(e.path))).await
     }
 
-    async fn remove_dir_all(&self, path: &Path) -> IoResult<()> {
+    pub(crate) async fn remove_dir_all(&self, path: &Path) -> IoResult<()> {
         self.submit(DiskOp::Meta, "remove directory", path, |e| e.of(|| e.root().remove_dir_all(e.path))).await
     }
 
-    async fn sync_dir(&self, path: &Path) -> IoResult<()> {
+    pub(crate) async fn sync_dir(&self, path: &Path) -> IoResult<()> {
         // Changes that take effect after this call are not covered.
         let covered = self.disk().root.find_dir(path).map(|dir| (dir.sync_point(), dir));
         self.submit(DiskOp::Sync, "sync directory", path, move |e| {
@@ -451,7 +446,7 @@ impl Disk for SimRuntime {
         .await
     }
 
-    async fn write_new_files(&self, files: Vec<(PathBuf, Vec<u8>)>) -> IoResult<()> {
+    pub(crate) async fn write_new_files(&self, files: Vec<(PathBuf, Vec<u8>)>) -> IoResult<()> {
         for (path, contents) in files {
             self.create_dir_all(path.parent().unwrap_or(Path::new("/"))).await?;
             let create = OpenOptions { create: true, truncate: true, ..OpenOptions::default() };
@@ -462,7 +457,7 @@ impl Disk for SimRuntime {
         Ok(())
     }
 
-    async fn sync_file_system(&self, path: &Path) -> IoResult<()> {
+    pub(crate) async fn sync_file_system(&self, path: &Path) -> IoResult<()> {
         // Writes and changes of names that take effect after this call are not covered.
         let points: Vec<_> = self.disk().files_beside(path).map(|image| (image.sync_point(), image)).collect();
         let mount =
@@ -483,7 +478,7 @@ impl Disk for SimRuntime {
         self.see_sync_failure(synced.await)
     }
 
-    fn try_lock(&self, path: &Path) -> IoResult<SimLock> {
+    pub(crate) fn try_lock(&self, path: &Path) -> IoResult<SimLock> {
         if !self.is_alive() {
             return Err(self.dead("lock"));
         }
@@ -500,11 +495,11 @@ impl Disk for SimRuntime {
         Ok(SimLock { _held: held })
     }
 
-    fn fence(&self, dir: &Path) {
+    pub(crate) fn fence(&self, dir: &Path) {
         self.disk().fenced.borrow_mut().push((self.processor, dir.to_path_buf()));
     }
 
-    async fn free_bytes(&self, path: &Path) -> IoResult<u64> {
+    pub(crate) async fn free_bytes(&self, path: &Path) -> IoResult<u64> {
         self.submit(DiskOp::Meta, "statvfs", path, |e| {
             e.of(|| {
                 e.root().find(e.path)?;
@@ -514,7 +509,7 @@ impl Disk for SimRuntime {
         .await
     }
 
-    async fn total_bytes(&self, path: &Path) -> IoResult<u64> {
+    pub(crate) async fn total_bytes(&self, path: &Path) -> IoResult<u64> {
         self.submit(DiskOp::Meta, "statvfs", path, |e| {
             e.of(|| {
                 e.root().find(e.path)?;
@@ -524,16 +519,27 @@ impl Disk for SimRuntime {
         .await
     }
 
-    fn boot_id(&self) -> String {
+    pub(crate) async fn write_large_file_atomic(&self, path: &Path, contents: Bytes) -> IoResult<()> {
+        self.write_file_atomic(path, &contents).await
+    }
+
+    /// No other program uses the file system, so there is nothing to watch.
+    pub(crate) async fn watch_file_system(&self, _dir: &Path) -> IoResult<()> {
+        Ok(())
+    }
+
+    pub(crate) fn dirty_bytes(&self) -> u64 {
+        0
+    }
+
+    pub(crate) fn boot_id(&self) -> String {
         self.node.boot_id()
     }
 
-    fn buffer_bytes(&self) -> usize {
+    pub(crate) fn buffer_bytes(&self) -> usize {
         self.disk().in_flight_bytes.get()
     }
-}
 
-impl SimRuntime {
     async fn read_dir(&self, dir: &Path, pick: PickFiles) -> IoResult<DirContents> {
         let entries = self.list_dir(dir).await?;
         let mut files = BTreeMap::new();
@@ -604,7 +610,7 @@ fn entry(name: String, node: &Node) -> DirEntry {
 }
 
 /// An open file of the simulated disk.
-pub struct SimFile {
+pub(crate) struct SimFile {
     rt: SimRuntime,
     path: PathBuf,
     image: Rc<FileImage>,
@@ -636,10 +642,8 @@ impl SimFile {
         );
         Ok(())
     }
-}
 
-impl File for SimFile {
-    async fn read_at(&self, offset: u64, len: usize) -> IoResult<Bytes> {
+    pub(crate) async fn read_at(&self, offset: u64, len: usize) -> IoResult<Bytes> {
         let image = self.image.clone();
         self.rt
             .submit(DiskOp::Read, "read", &self.path, move |e| e.of(|| e.read(&image, offset, len)))
@@ -647,7 +651,7 @@ impl File for SimFile {
             .map_err(|e| e.at(offset))
     }
 
-    async fn write_at(&self, offset: u64, parts: &[Bytes]) -> IoResult<()> {
+    pub(crate) async fn write_at(&self, offset: u64, parts: &[Bytes]) -> IoResult<()> {
         let len: usize = parts.iter().map(Bytes::len).sum();
         let block = BLOCK as u64;
         assert!(
@@ -698,12 +702,26 @@ impl File for SimFile {
             .map_err(|e| e.at(offset))
     }
 
-    async fn sync_data(&self) -> IoResult<()> {
+    pub(crate) async fn read_large_at(&self, offset: u64, len: usize, _step: usize) -> IoResult<Bytes> {
+        self.read_at(offset, len).await
+    }
+
+    pub(crate) async fn write_and_sync(&self, offset: u64, parts: &[Bytes]) -> Result<(), WriteSyncError> {
+        self.write_at(offset, parts).await.map_err(WriteSyncError::Write)?;
+        self.sync_data().await.map_err(WriteSyncError::Sync)
+    }
+
+    /// The simulated file system has no hard links.
+    pub(crate) async fn has_other_names(&self) -> IoResult<bool> {
+        Ok(false)
+    }
+
+    pub(crate) async fn sync_data(&self) -> IoResult<()> {
         let synced = self.rt.submit_sync(&self.path, self.image.clone());
         self.rt.see_sync_failure(synced.await)
     }
 
-    async fn truncate(&self, len: u64) -> IoResult<()> {
+    pub(crate) async fn truncate(&self, len: u64) -> IoResult<()> {
         self.rt.unless_fenced(&self.path).await;
         self.check_writable("truncate")?;
         let image = self.image.clone();
@@ -721,7 +739,7 @@ impl File for SimFile {
             .await
     }
 
-    async fn reserve(&self, len: u64) -> IoResult<()> {
+    pub(crate) async fn reserve(&self, len: u64) -> IoResult<()> {
         self.rt.unless_fenced(&self.path).await;
         self.check_writable("reserve")?;
         let image = self.image.clone();
@@ -733,11 +751,11 @@ impl File for SimFile {
             .await
     }
 
-    async fn size(&self) -> IoResult<u64> {
+    pub(crate) async fn size(&self) -> IoResult<u64> {
         if self.rt.is_alive() { Ok(self.image.size()) } else { Err(self.rt.dead("size")) }
     }
 
-    async fn close(self) -> IoResult<()> {
+    pub(crate) async fn close(self) -> IoResult<()> {
         if self.rt.is_alive() { Ok(()) } else { Err(self.rt.dead("close")) }
     }
 }
@@ -767,6 +785,6 @@ impl Drop for InFlight {
 
 /// A held lock of the simulated disk.
 #[derive(Debug)]
-pub struct SimLock {
+pub(crate) struct SimLock {
     _held: Arc<()>,
 }

@@ -2,7 +2,7 @@
 //!
 //! ```
 //! use coreline_io::sim::{SimOptions, SimWorld};
-//! use coreline_io::{BLOCK, Disk, File, OpenOptions};
+//! use coreline_io::{BLOCK, OpenOptions};
 //! use bytes::Bytes;
 //! use std::path::Path;
 //!
@@ -71,6 +71,7 @@ mod faults;
 mod image;
 mod net;
 mod node;
+mod objects;
 mod rng;
 mod runtime;
 mod seeds;
@@ -79,12 +80,13 @@ mod tests;
 mod tree;
 
 pub use self::core::polled_node;
-pub use disk::{SimFile, SimLock};
+pub(crate) use disk::{SimFile, SimLock};
 pub use faults::{DiskFaults, DiskOp};
-pub use net::{SimListener, SimParcel, SimStream};
+pub(crate) use net::{SimListener, SimParcel, SimStream};
 pub use node::SimNode;
+pub use objects::{ObjectFaults, SimBucket, SimObjects};
 pub use rng::SimRng;
-pub use runtime::SimRuntime;
+pub(crate) use runtime::SimRuntime;
 pub use seeds::{run_seeds, seeds};
 
 use self::core::Core;

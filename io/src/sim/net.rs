@@ -8,7 +8,7 @@ use super::node::NodeState;
 use super::rng::{SimRng, nanos_of};
 use super::runtime::SimRuntime;
 use crate::keepalive::DEAD_AFTER;
-use crate::{IoError, IoErrorKind, IoResult, ListenOptions, Listener, Net, Stream};
+use crate::{IoError, IoErrorKind, IoResult, ListenOptions, Stream};
 use bytes::{Buf, Bytes, BytesMut};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -363,12 +363,8 @@ fn failed(operation: &'static str, kind: ErrorKind, what: String) -> IoError {
     IoError::new(operation, Error::new(kind, what))
 }
 
-impl Net for SimRuntime {
-    type Stream = SimStream;
-    type Listener = SimListener;
-    type Parcel = SimParcel;
-
-    async fn listen(&self, mut address: SocketAddr, options: ListenOptions) -> IoResult<SimListener> {
+impl SimRuntime {
+    pub(crate) async fn listen(&self, mut address: SocketAddr, options: ListenOptions) -> IoResult<SimListener> {
         if !self.is_alive() {
             return Err(self.dead("listen"));
         }
@@ -400,7 +396,7 @@ impl Net for SimRuntime {
         Ok(SimListener { rt: self.clone(), state })
     }
 
-    async fn connect(&self, address: SocketAddr) -> IoResult<SimStream> {
+    pub(crate) async fn connect(&self, address: SocketAddr) -> IoResult<SimStream> {
         let core = &self.core;
         let me = self.node.index;
         let deadline = core.now().plus(core.options.connect_timeout);
@@ -433,7 +429,7 @@ impl Net for SimRuntime {
         }
     }
 
-    fn pack(&self, stream: SimStream) -> SimParcel {
+    pub(crate) fn pack(&self, stream: SimStream) -> SimParcel {
         {
             let state = stream.end.state.borrow();
             assert!(state.reader.is_none() && state.writer.is_none(), "pack of a stream during a read or write");
@@ -443,16 +439,14 @@ impl Net for SimRuntime {
         SimParcel { id, shared: self.core.shared.clone() }
     }
 
-    fn unpack(&self, parcel: SimParcel) -> IoResult<SimStream> {
+    pub(crate) fn unpack(&self, parcel: SimParcel) -> IoResult<SimStream> {
         let stream = self.core.net.parcels.borrow_mut().remove(&parcel.id);
         match stream {
             Some(stream) if stream.end.node == self.node.index && self.is_alive() => Ok(stream),
             _ => Err(failed("unpack", ErrorKind::NotConnected, "the connection's process has crashed".to_owned())),
         }
     }
-}
 
-impl SimRuntime {
     /// Creates a connection: queues one end at the listener and returns the other.
     fn establish(&self, listener: &Rc<ListenerState>, address: SocketAddr) -> SimStream {
         let net = &self.core.net;
@@ -475,7 +469,7 @@ impl SimRuntime {
 }
 
 /// A listener of the simulated network.
-pub struct SimListener {
+pub(crate) struct SimListener {
     rt: SimRuntime,
     state: Rc<ListenerState>,
 }
@@ -486,14 +480,12 @@ impl std::fmt::Debug for SimListener {
     }
 }
 
-impl Listener for SimListener {
-    type Stream = SimStream;
-
-    fn local_addr(&self) -> SocketAddr {
+impl SimListener {
+    pub(crate) fn local_addr(&self) -> SocketAddr {
         self.state.address
     }
 
-    async fn accept(&self) -> IoResult<SimStream> {
+    pub(crate) async fn accept(&self) -> IoResult<SimStream> {
         let end = std::future::poll_fn(|cx| {
             if !self.rt.is_alive() {
                 return Poll::Ready(None);
@@ -523,7 +515,7 @@ impl Drop for SimListener {
 }
 
 /// A connection of the simulated network.
-pub struct SimStream {
+pub(crate) struct SimStream {
     core: Rc<Core>,
     node: Rc<NodeState>,
     end: Rc<End>,
@@ -703,7 +695,7 @@ impl Drop for SimStream {
 
 /// A connection that is being moved to another shard of its process. Dropping it closes the connection.
 #[derive(Debug)]
-pub struct SimParcel {
+pub(crate) struct SimParcel {
     id: u64,
     shared: Arc<Shared>,
 }

@@ -7,6 +7,7 @@ use super::rng::SimRng;
 use super::runtime::SimRuntime;
 use super::{CrashKind, NodeExit};
 use crate::Monotonic;
+use crate::Runtime;
 use std::cell::{Cell, RefCell};
 use std::net::{IpAddr, Ipv4Addr};
 use std::ops::Range;
@@ -181,15 +182,15 @@ impl SimNode {
     }
 
     /// Creates a runtime for the current process. The node must be up (asserted).
-    pub fn runtime(&self) -> SimRuntime {
+    pub fn runtime(&self) -> Runtime {
         self.runtime_on(0)
     }
 
     /// Works like [`SimNode::runtime`], for tasks on one processor: see [`SimNode::stop_processor`].
-    pub fn runtime_on(&self, processor: usize) -> SimRuntime {
+    pub fn runtime_on(&self, processor: usize) -> Runtime {
         assert!(self.is_up(), "node {} is down: restart it first", self.state.name);
         let incarnation = self.state.incarnation.get();
-        SimRuntime { core: self.core.clone(), node: self.state.clone(), incarnation, processor }
+        SimRuntime { core: self.core.clone(), node: self.state.clone(), incarnation, processor }.into()
     }
 
     /// Returns true if the node's process runs.

@@ -1,9 +1,10 @@
-//! [`SimRuntime`] with its clock, entropy and tasks. `disk.rs` and `net.rs` implement the other traits.
+//! [`SimRuntime`] with its clock, entropy and tasks. `disk.rs` and `net.rs` have its other methods.
 
 use super::core::Core;
 use super::node::NodeState;
 use super::rng::nanos_of;
-use crate::{Clock, Counters, Entropy, IoError, JoinHandle, Meter, Monotonic, TaskGroup, Tasks};
+use crate::runtime::AnyRuntime;
+use crate::{Counters, IoError, JoinHandle, Monotonic, Runtime, TaskGroup};
 use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
@@ -11,12 +12,23 @@ use std::time::Duration;
 /// The runtime of one simulated process. After a crash of the node its operations fail and its tasks are dropped: call
 /// [`super::SimNode::runtime`] again after [`super::SimNode::restart`].
 #[derive(Clone)]
-pub struct SimRuntime {
+pub(crate) struct SimRuntime {
     pub(super) core: Rc<Core>,
     pub(super) node: Rc<NodeState>,
     pub(super) incarnation: u64,
     /// The processor on which its tasks run.
     pub(super) processor: usize,
+}
+
+impl Runtime {
+    /// Returns the address of the simulated node. Panics on a real machine.
+    pub fn ip(&self) -> std::net::IpAddr {
+        match &self.0 {
+            AnyRuntime::Sim(runtime) => runtime.node.ip(),
+            #[cfg(feature = "uring")]
+            AnyRuntime::Linux(_) => panic!("only a simulated node has one address"),
+        }
+    }
 }
 
 impl std::fmt::Debug for SimRuntime {
@@ -27,44 +39,33 @@ impl std::fmt::Debug for SimRuntime {
 
 impl SimRuntime {
     /// Returns true if the process of this runtime still runs.
-    pub fn is_alive(&self) -> bool {
+    pub(super) fn is_alive(&self) -> bool {
         self.node.is_alive(self.incarnation)
-    }
-
-    /// Returns the address of the node.
-    pub fn ip(&self) -> std::net::IpAddr {
-        self.node.ip()
     }
 
     /// Returns the error of an operation after the process has crashed. Only callers outside the process can get it.
     pub(super) fn dead(&self, operation: &'static str) -> IoError {
         IoError::new(operation, std::io::Error::other(format!("node {} crashed", self.node.name)))
     }
-}
 
-impl Clock for SimRuntime {
-    fn now(&self) -> Monotonic {
+    pub(crate) fn now(&self) -> Monotonic {
         self.node.now(&self.core)
     }
 
-    fn wall_ms(&self) -> i64 {
+    pub(crate) fn wall_ms(&self) -> i64 {
         self.node.wall_ms(&self.core)
     }
 
-    fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + 'static {
+    pub(crate) fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + use<> {
         let slack = self.core.rng.nanos(&(Duration::ZERO..=self.core.options.timer_slack));
         self.core.sleep(self.node.world_nanos(nanos_of(duration)).saturating_add(slack))
     }
-}
 
-impl Entropy for SimRuntime {
-    fn next_u64(&self) -> u64 {
+    pub(crate) fn next_u64(&self) -> u64 {
         self.node.rng.next_u64()
     }
-}
 
-impl Tasks for SimRuntime {
-    fn spawn<T: 'static>(
+    pub(crate) fn spawn<T: 'static>(
         &self,
         _group: TaskGroup,
         name: &'static str,
@@ -78,7 +79,7 @@ impl Tasks for SimRuntime {
         self.core.spawn(Some((self.node.index, self.processor)), name, task)
     }
 
-    fn yield_now(&self) -> impl Future<Output = ()> {
+    pub(crate) fn yield_now(&self) -> impl Future<Output = ()> {
         let mut yielded = false;
         std::future::poll_fn(move |cx| {
             if yielded {
@@ -90,22 +91,26 @@ impl Tasks for SimRuntime {
         })
     }
 
-    fn should_yield(&self) -> bool {
+    pub(crate) fn should_yield(&self) -> bool {
         self.core.rng.one_in(self.core.options.yield_one_in)
     }
 }
 
 /// The simulator counts nothing: its time is not real.
-impl Meter for SimRuntime {
-    fn backend(&self) -> &'static str {
+impl SimRuntime {
+    pub(crate) fn backend(&self) -> &'static str {
         "simulation"
     }
 
-    fn counters(&self) -> Counters {
+    pub(crate) fn counters(&self) -> Counters {
         Counters::default()
     }
 
-    fn stalled(&self) -> (u64, Duration) {
+    pub(crate) fn longest_stall_between(&self, _from: Monotonic, _to: Monotonic) -> Option<(&'static str, Duration)> {
+        None
+    }
+
+    pub(crate) fn stalled(&self) -> (u64, Duration) {
         (0, Duration::ZERO)
     }
 }

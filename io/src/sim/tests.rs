@@ -1,10 +1,7 @@
 //! Tests of the simulator's rules: every allowed outcome occurs for some seed, and no forbidden outcome occurs for any.
 
 use super::*;
-use crate::{
-    BLOCK, Clock, Disk, Entropy, File, IoErrorKind, IoResult, ListenOptions, Listener, Net, OpenOptions, Stream,
-    TaskGroup, Tasks,
-};
+use crate::{BLOCK, File, IoErrorKind, IoResult, ListenOptions, OpenOptions, Runtime, Socket, Stream, TaskGroup};
 use bytes::{Bytes, BytesMut};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -39,7 +36,7 @@ fn block(byte: u8) -> Bytes {
     vec![byte; BLOCK].into()
 }
 
-async fn durable_file(rt: &SimRuntime, blocks: usize, byte: u8) -> SimFile {
+async fn durable_file(rt: &Runtime, blocks: usize, byte: u8) -> File {
     let file = rt.open(Path::new(FILE), CREATE).await.unwrap();
     rt.sync_dir(Path::new(SimNode::DATA_DIR)).await.unwrap();
     file.write_at(0, &vec![block(byte); blocks]).await.unwrap();
@@ -67,18 +64,18 @@ fn server_address(node: &SimNode) -> SocketAddr {
     SocketAddr::new(node.ip(), 9092)
 }
 
-async fn read_some(stream: &SimStream) -> IoResult<Bytes> {
+async fn read_some(stream: &Socket) -> IoResult<Bytes> {
     let mut buf = BytesMut::with_capacity(4096);
     stream.read(&mut buf).await?;
     Ok(buf.freeze())
 }
 
-async fn write(stream: &SimStream, bytes: &'static [u8]) -> IoResult<()> {
+async fn write(stream: &Socket, bytes: &'static [u8]) -> IoResult<()> {
     stream.write_all(&mut [Bytes::from_static(bytes)].into()).await
 }
 
 /// Creates a connection from `a` to `b`.
-fn connection(world: &SimWorld, a: &SimNode, b: &SimNode) -> (SimStream, SimStream) {
+fn connection(world: &SimWorld, a: &SimNode, b: &SimNode) -> (Socket, Socket) {
     let (from, to) = (a.runtime(), b.runtime());
     world.block_on(async {
         let listener = to.listen(server_address(b), ListenOptions::default()).await.unwrap();
@@ -663,7 +660,7 @@ fn connections_are_spread_over_the_listeners_of_one_port() {
 
 /// A value whose destructor uses the runtime in all ways that real code might.
 struct BusyDrop {
-    rt: SimRuntime,
+    rt: Runtime,
     node: SimNode,
     dropped: Rc<Cell<u32>>,
 }

@@ -72,7 +72,7 @@ impl UringRuntime {
         Ok(mode)
     }
 
-    /// Implements [`crate::Disk::open`].
+    /// Implements [`crate::Runtime::open`].
     pub(crate) async fn open(&self, path: &Path, options: OpenOptions) -> IoResult<UringFile> {
         let _under_way = self.0.idle.in_ring();
         self.0.lender.free_returned();

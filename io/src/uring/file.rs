@@ -5,7 +5,6 @@ use super::duplicate::Duplicate;
 use super::idle::CheckRingsOnDrop;
 use crate::BLOCK;
 use crate::counters::add;
-use crate::disk::File;
 use crate::error::{IoError, IoResult, WriteSyncError};
 use crate::linux::{OtherDisk, Parts, checked_len};
 use bytes::{Bytes, BytesMut};
@@ -260,10 +259,8 @@ impl UringFile {
         }
         Ok(())
     }
-}
 
-impl File for UringFile {
-    async fn read_at(&self, offset: u64, len: usize) -> IoResult<Bytes> {
+    pub(crate) async fn read_at(&self, offset: u64, len: usize) -> IoResult<Bytes> {
         let _under_way = self.runtime.0.idle.in_ring();
         self.runtime.0.lender.free_returned();
         let counters = &self.runtime.0.counters;
@@ -279,7 +276,7 @@ impl File for UringFile {
         Ok(bytes)
     }
 
-    async fn read_large_at(&self, offset: u64, len: usize, step: usize) -> IoResult<Bytes> {
+    pub(crate) async fn read_large_at(&self, offset: u64, len: usize, step: usize) -> IoResult<Bytes> {
         // Without a free descriptor, the ring does it.
         let Ok(file) = self.duplicate() else { return self.read_at(offset, len).await };
         let runtime = &self.runtime.0;
@@ -293,7 +290,7 @@ impl File for UringFile {
         Ok(bytes)
     }
 
-    async fn write_at(&self, offset: u64, parts: &[Bytes]) -> IoResult<()> {
+    pub(crate) async fn write_at(&self, offset: u64, parts: &[Bytes]) -> IoResult<()> {
         let _under_way = self.runtime.0.idle.in_ring();
         let total = checked_len(offset, parts);
         self.runtime.0.lender.free_returned();
@@ -309,7 +306,7 @@ impl File for UringFile {
         Ok(())
     }
 
-    async fn write_and_sync(&self, offset: u64, parts: &[Bytes]) -> Result<(), WriteSyncError> {
+    pub(crate) async fn write_and_sync(&self, offset: u64, parts: &[Bytes]) -> Result<(), WriteSyncError> {
         // Without a free descriptor, the ring does it.
         let Ok(file) = self.runtime.0.last_written.of(&self.kept, || self.duplicate()) else {
             self.write_at(offset, parts).await.map_err(WriteSyncError::Write)?;
@@ -327,7 +324,7 @@ impl File for UringFile {
         written.map_err(|failure| failure.at(&self.path, offset))
     }
 
-    async fn sync_data(&self) -> IoResult<()> {
+    pub(crate) async fn sync_data(&self) -> IoResult<()> {
         let _under_way = self.runtime.0.idle.in_ring();
         add(&self.runtime.0.counters.syncs, 1);
         match &self.handle {
@@ -337,7 +334,7 @@ impl File for UringFile {
         .map_err(|error| self.error("fdatasync", cause_of(error)))
     }
 
-    async fn truncate(&self, len: u64) -> IoResult<()> {
+    pub(crate) async fn truncate(&self, len: u64) -> IoResult<()> {
         // glommio truncates on its one thread, which a disk that hangs must not occupy.
         if let Some(Ok(file)) = self.disk.as_ref().map(|_| self.duplicate()) {
             let truncated = self.runtime.run_blocking_for(self.disk.as_ref(), move || file.set_len(len)).await;
@@ -348,7 +345,7 @@ impl File for UringFile {
         truncated.map_err(|cause| self.error("truncate", cause).at(len))
     }
 
-    async fn reserve(&self, len: u64) -> IoResult<()> {
+    pub(crate) async fn reserve(&self, len: u64) -> IoResult<()> {
         let _under_way = self.runtime.0.idle.in_ring();
         match &self.handle {
             Handle::Direct(file) => file.pre_allocate(len, true).await,
@@ -357,15 +354,15 @@ impl File for UringFile {
         .map_err(|error| self.error("fallocate", cause_of(error)).at(len))
     }
 
-    async fn has_other_names(&self) -> IoResult<bool> {
+    pub(crate) async fn has_other_names(&self) -> IoResult<bool> {
         Ok(self.stat()?.st_nlink > 1)
     }
 
-    async fn size(&self) -> IoResult<u64> {
+    pub(crate) async fn size(&self) -> IoResult<u64> {
         self.stat_len()
     }
 
-    async fn close(self) -> IoResult<()> {
+    pub(crate) async fn close(self) -> IoResult<()> {
         let Self { kept, handle, path, runtime, .. } = self;
         drop(kept);
         let _under_way = runtime.0.idle.in_ring();

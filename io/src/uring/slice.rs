@@ -274,7 +274,6 @@ async fn heartbeat(runtime: UringRuntime) {
 mod tests {
     use super::*;
     use crate::linux::{DurableWrites, LinuxOptions, LinuxRuntime};
-    use crate::runtime::Tasks;
     use glommio::{LocalExecutorBuilder, Placement};
     use std::cell::OnceCell;
     use std::future::poll_fn;

@@ -2,8 +2,8 @@
 
 use super::{directory, on_executor, on_executor_with, pattern};
 use bytes::Bytes;
-use coreline_io::linux::{Backend, LinuxFile, LinuxOptions, LinuxRuntime, check_directory, check_io_uring};
-use coreline_io::{BLOCK, Clock, Disk, File, IoErrorKind, Meter, OpenOptions};
+use coreline_io::linux::{Backend, LinuxOptions, check_directory, check_io_uring};
+use coreline_io::{BLOCK, File, IoErrorKind, OpenOptions, Runtime};
 use futures_util::{join, poll};
 use std::cell::Cell;
 use std::path::Path;
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 const CREATE: OpenOptions = OpenOptions { create: true, create_new: false, truncate: true, read_only: false };
 
-async fn written(runtime: &LinuxRuntime, path: &Path, contents: &[u8]) -> LinuxFile {
+async fn written(runtime: &Runtime, path: &Path, contents: &[u8]) -> File {
     let file = runtime.open(path, CREATE).await.expect("open");
     file.write_at(0, &[Bytes::copy_from_slice(contents)]).await.expect("write");
     file

@@ -2,10 +2,8 @@
 
 use super::{directory, on_executor, on_executor_with};
 use bytes::{Bytes, BytesMut};
-use coreline_io::linux::{Backend, LinuxOptions, LinuxRuntime, LinuxStream, Polling};
-use coreline_io::{
-    Clock, Counters, Disk, File, ListenOptions, Listener, Meter, Net, OpenOptions, Stream, TaskGroup, Tasks,
-};
+use coreline_io::linux::{Backend, LinuxOptions, Polling};
+use coreline_io::{Counters, ListenOptions, OpenOptions, Runtime, Socket, Stream, TaskGroup};
 use std::future::poll_fn;
 use std::io::{Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,7 +14,7 @@ use std::time::Duration;
 const ROUNDS: u64 = 100;
 
 /// Connects to a new thread that sends everything back.
-async fn connect_to_thread(runtime: &LinuxRuntime) -> LinuxStream {
+async fn connect_to_thread(runtime: &Runtime) -> Socket {
     let listener = runtime.listen(([127, 0, 0, 1], 0).into(), ListenOptions::default()).await.unwrap();
     let address = listener.local_addr();
     std::thread::spawn(move || {
@@ -27,7 +25,7 @@ async fn connect_to_thread(runtime: &LinuxRuntime) -> LinuxStream {
     listener.accept().await.unwrap()
 }
 
-async fn round_trip(stream: &LinuxStream) {
+async fn round_trip(stream: &Socket) {
     stream.write_all(&mut [Bytes::from_static(b"x")].into()).await.unwrap();
     assert_eq!(stream.read(&mut BytesMut::with_capacity(8)).await.unwrap(), 1);
 }

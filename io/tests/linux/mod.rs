@@ -8,25 +8,26 @@ mod tasks;
 mod zero_copy;
 
 use crate::BACKEND;
+use coreline_io::Runtime;
 use coreline_io::epoll::EpollRuntime;
-use coreline_io::linux::{Backend, DurableWrites, LinuxOptions, LinuxRuntime};
+use coreline_io::linux::{Backend, DurableWrites, LinuxOptions};
 use coreline_io::uring::UringRuntime;
 use std::path::PathBuf;
 
 /// Runs `test` on a new executor on this thread.
-fn on_executor<T>(test: impl AsyncFnOnce(LinuxRuntime) -> T) -> T {
+fn on_executor<T>(test: impl AsyncFnOnce(Runtime) -> T) -> T {
     on_executor_with(LinuxOptions::default(), test)
 }
 
-fn on_executor_with<T>(options: LinuxOptions, test: impl AsyncFnOnce(LinuxRuntime) -> T) -> T {
+fn on_executor_with<T>(options: LinuxOptions, test: impl AsyncFnOnce(Runtime) -> T) -> T {
     if BACKEND == Backend::Epoll {
         let runtime = EpollRuntime::new(options).expect("descriptors and threads");
-        return runtime.block_on(test(LinuxRuntime::Epoll(runtime.clone())));
+        return runtime.block_on(test(runtime.clone().into()));
     }
     let builder = glommio::LocalExecutorBuilder::new(glommio::Placement::Unbound).io_memory(1 << 20);
     builder.make().expect("io_uring").run(async {
         let runtime = UringRuntime::new(options, DurableWrites::start().expect("a thread"));
-        let result = runtime.attend(test(LinuxRuntime::Uring(runtime.clone()))).await;
+        let result = runtime.attend(test(runtime.clone().into())).await;
         runtime.finish().await;
         result
     })
@@ -53,9 +54,9 @@ fn pattern(len: usize, seed: u64) -> Vec<u8> {
 
 /// The suite that every backend must pass.
 mod common {
-    use coreline_io::linux::LinuxRuntime;
+    use coreline_io::Runtime;
 
-    fn run<F: Future<Output = ()>>(case: impl Fn(LinuxRuntime, crate::suite::Env) -> F) {
+    fn run<F: Future<Output = ()>>(case: impl Fn(Runtime, crate::suite::Env) -> F) {
         let dir = super::directory();
         let env = crate::suite::Env { dir: dir.path().to_path_buf(), ip: [127, 0, 0, 1].into() };
         super::on_executor(async |runtime| case(runtime, env).await);
@@ -78,7 +79,8 @@ mod common {
 /// The cases about files and directories again, on a file system without direct I/O.
 mod without_direct_io {
     use crate::suite::Env;
-    use coreline_io::linux::{LinuxOptions, LinuxRuntime};
+    use coreline_io::Runtime;
+    use coreline_io::linux::LinuxOptions;
     use std::process::Command;
 
     /// ramfs cannot reserve space, and does not say how much there is.
@@ -95,7 +97,7 @@ mod without_direct_io {
             mounted.is_ok_and(|done| done.status.success()).then_some(Self(dir))
         }
 
-        fn run<F: Future<Output = ()>>(&self, name: &str, case: impl Fn(LinuxRuntime, Env) -> F) {
+        fn run<F: Future<Output = ()>>(&self, name: &str, case: impl Fn(Runtime, Env) -> F) {
             if NOT_ON_RAMFS.contains(&name) {
                 return;
             }

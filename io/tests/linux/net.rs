@@ -2,8 +2,8 @@
 
 use super::{on_executor, pattern};
 use bytes::{Bytes, BytesMut};
-use coreline_io::linux::{LinuxParcel, LinuxRuntime, LinuxStream};
-use coreline_io::{Clock, IoErrorKind, ListenOptions, Listener, Meter, Net, Stream, TaskGroup, Tasks};
+use coreline_io::Parcel;
+use coreline_io::{IoErrorKind, ListenOptions, Runtime, Socket, Stream, TaskGroup};
 use futures_util::poll;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -15,13 +15,13 @@ fn anywhere() -> SocketAddr {
     "127.0.0.1:0".parse().expect("address")
 }
 
-async fn pair(runtime: &LinuxRuntime) -> (LinuxStream, LinuxStream) {
+async fn pair(runtime: &Runtime) -> (Socket, Socket) {
     let listener = runtime.listen(anywhere(), ListenOptions::default()).await.expect("listen");
     let client = runtime.connect(listener.local_addr()).await.expect("connect");
     (client, listener.accept().await.expect("accept"))
 }
 
-async fn read_exactly(stream: &LinuxStream, len: usize) -> BytesMut {
+async fn read_exactly(stream: &Socket, len: usize) -> BytesMut {
     let mut buf = BytesMut::with_capacity(len);
     while buf.len() < len {
         assert_ne!(stream.read(&mut buf).await.expect("read"), 0, "ended after {} of {len} bytes", buf.len());
@@ -29,14 +29,14 @@ async fn read_exactly(stream: &LinuxStream, len: usize) -> BytesMut {
     buf
 }
 
-async fn send(stream: &LinuxStream, bytes: &[u8]) {
+async fn send(stream: &Socket, bytes: &[u8]) {
     let mut parts = VecDeque::from([Bytes::copy_from_slice(bytes)]);
     stream.write_all(&mut parts).await.expect("write");
     assert!(parts.is_empty());
 }
 
 /// Sends everything back until the stream ends.
-async fn echo(stream: LinuxStream) {
+async fn echo(stream: Socket) {
     let mut buf = BytesMut::new();
     loop {
         buf.reserve(4096);
@@ -227,7 +227,7 @@ fn open_descriptors() -> usize {
 
 #[test]
 fn a_stream_moves_to_another_executor() {
-    let (hand_over, take) = std::sync::mpsc::channel::<LinuxParcel>();
+    let (hand_over, take) = std::sync::mpsc::channel::<Parcel>();
     let other = std::thread::spawn(move || {
         let parcel = take.recv().expect("parcel");
         on_executor(async |runtime| echo(runtime.unpack(parcel).expect("unpack")).await);

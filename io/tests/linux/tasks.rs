@@ -2,9 +2,8 @@
 
 use super::on_executor;
 use bytes::{Bytes, BytesMut};
-use coreline_io::linux::LinuxRuntime;
 use coreline_io::sync::oneshot;
-use coreline_io::{Clock, Disk, Entropy, ListenOptions, Listener, Meter, Net, OpenOptions, Stream, TaskGroup, Tasks};
+use coreline_io::{ListenOptions, OpenOptions, Runtime, Stream, TaskGroup};
 use std::cell::{Cell, RefCell};
 use std::io::Write;
 use std::rc::Rc;
@@ -162,7 +161,7 @@ fn the_end_of_an_executor_closes_listeners_and_streams() {
 }
 
 /// A value whose destructor starts a task, which holds the second field.
-struct StartsTask(LinuxRuntime, Rc<()>);
+struct StartsTask(Runtime, Rc<()>);
 
 impl Drop for StartsTask {
     fn drop(&mut self) {

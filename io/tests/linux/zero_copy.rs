@@ -3,8 +3,8 @@
 
 use super::{directory, on_executor_with, pattern};
 use bytes::{Bytes, BytesMut};
-use coreline_io::linux::{LinuxFile, LinuxOptions, LinuxRuntime, LinuxStream, ZeroCopy};
-use coreline_io::{Clock, Disk, File, LARGE_READ_BYTES, ListenOptions, Listener, Meter, Net, OpenOptions, Stream};
+use coreline_io::linux::{LinuxOptions, ZeroCopy};
+use coreline_io::{File, LARGE_READ_BYTES, ListenOptions, OpenOptions, Runtime, Socket, Stream};
 use futures_util::future::join;
 use futures_util::poll;
 use std::collections::VecDeque;
@@ -46,7 +46,7 @@ impl Cache {
     }
 }
 
-fn with_pair(zero_copy: ZeroCopy, test: impl AsyncFnOnce(&LinuxRuntime, LinuxStream, LinuxStream)) {
+fn with_pair(zero_copy: ZeroCopy, test: impl AsyncFnOnce(&Runtime, Socket, Socket)) {
     if zero_copy.lent_bytes_max > SPLICES.lent_bytes_max && !coreline_test_features::may_lock_memory() {
         return;
     }
@@ -59,7 +59,7 @@ fn with_pair(zero_copy: ZeroCopy, test: impl AsyncFnOnce(&LinuxRuntime, LinuxStr
 }
 
 /// Sends until the socket is full, and drops the rest. Returns the number of parts, and the bytes that the kernel has taken.
-async fn send_until_stalled(runtime: &LinuxRuntime, server: &LinuxStream, cache: &Cache) -> (usize, usize) {
+async fn send_until_stalled(runtime: &Runtime, server: &Socket, cache: &Cache) -> (usize, usize) {
     const PARTS: usize = 128;
     let mut parts = cache.parts(PARTS);
     {
@@ -75,14 +75,14 @@ async fn send_until_stalled(runtime: &LinuxRuntime, server: &LinuxStream, cache:
 }
 
 /// Reads until the stream ends or `most` bytes have come, and checks them.
-async fn read_and_check(client: &LinuxStream, most: usize) -> usize {
+async fn read_and_check(client: &Socket, most: usize) -> usize {
     let mut all = BytesMut::with_capacity(most);
     while all.len() < most && client.read(&mut all).await.is_ok_and(|read| read > 0) {}
     assert!(all[..] == pattern(all.len(), 1)[..], "the peer got bytes of a buffer that was used again");
     all.len()
 }
 
-async fn until_released(runtime: &LinuxRuntime, cache: &Cache, parts: usize) {
+async fn until_released(runtime: &Runtime, cache: &Cache, parts: usize) {
     let began = runtime.now();
     while cache.released() < parts {
         assert!(runtime.now().since(began) < Duration::from_secs(60), "{} of {parts} are released", cache.released());
@@ -181,7 +181,7 @@ fn a_shard_lends_no_more_than_its_limit() {
 /// Too little for `MSG_ZEROCOPY`.
 const SPLICES: ZeroCopy = ZeroCopy { lent_bytes_max: 1, even_if_copied: false };
 
-async fn file_with(runtime: &LinuxRuntime, contents: &[u8]) -> LinuxFile {
+async fn file_with(runtime: &Runtime, contents: &[u8]) -> File {
     let dir = directory();
     std::fs::write(dir.path().join("f"), contents).expect("written");
     runtime.open(&dir.path().join("f"), OpenOptions::default()).await.expect("opened")

@@ -1,16 +1,16 @@
 //! Directories and small files: replacing, listing, renaming, removing, locking.
 
 use super::{Env, kind, pattern};
-use coreline_io::{BLOCK, DirEntry, File, IoErrorKind, OpenOptions, Runtime};
+use coreline_io::{BLOCK, DirEntry, IoErrorKind, OpenOptions, Runtime};
 use std::path::Path;
 
-async fn names<R: Runtime>(rt: &R, dir: &Path) -> Vec<String> {
+async fn names(rt: &Runtime, dir: &Path) -> Vec<String> {
     let mut names: Vec<String> = rt.list_dir(dir).await.unwrap().into_iter().map(|e| e.name).collect();
     names.sort();
     names
 }
 
-pub(crate) async fn atomic_replace<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn atomic_replace(rt: Runtime, env: Env) {
     let path = env.path("meta");
     for contents in [&b"first"[..], b"", b"the second, which is longer", &pattern(1, 300_000), b"short again"] {
         rt.write_file_atomic(&path, contents).await.unwrap();
@@ -18,7 +18,7 @@ pub(crate) async fn atomic_replace<R: Runtime>(rt: R, env: Env) {
     }
 }
 
-pub(crate) async fn atomic_replace_leaves_nothing_behind<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn atomic_replace_leaves_nothing_behind(rt: Runtime, env: Env) {
     rt.write_file_atomic(&env.path("a"), b"1").await.unwrap();
     rt.write_file_atomic(&env.path("b"), b"2").await.unwrap();
     rt.write_file_atomic(&env.path("a"), b"3").await.unwrap();
@@ -28,7 +28,7 @@ pub(crate) async fn atomic_replace_leaves_nothing_behind<R: Runtime>(rt: R, env:
     assert_eq!(kind(rt.write_file_atomic(&env.path("no/a"), b"1").await), Some(IoErrorKind::NotFound));
 }
 
-pub(crate) async fn directories_are_created_and_listed<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn directories_are_created_and_listed(rt: Runtime, env: Env) {
     assert!(rt.list_dir(&env.dir).await.unwrap().is_empty());
     let deep = env.path("x/y/z");
     rt.create_dir_all(&deep).await.unwrap();
@@ -48,7 +48,7 @@ fn pick_last(entries: &[DirEntry]) -> Vec<usize> {
     files.max_by_key(|(_, e)| e.name.clone()).map(|(at, _)| at).into_iter().collect()
 }
 
-pub(crate) async fn read_dirs_lists_directories_and_reads_picked_files<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn read_dirs_lists_directories_and_reads_picked_files(rt: Runtime, env: Env) {
     let dirs: Vec<_> = ["a", "missing", "b", "empty"].iter().map(|name| env.path(name)).collect();
     for n in [0, 2, 3] {
         rt.create_dir_all(&dirs[n]).await.unwrap();
@@ -73,7 +73,7 @@ pub(crate) async fn read_dirs_lists_directories_and_reads_picked_files<R: Runtim
     assert!(rt.read_dirs(Vec::new(), pick_last).await.is_empty());
 }
 
-pub(crate) async fn new_files_are_created_with_their_directories<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn new_files_are_created_with_their_directories(rt: Runtime, env: Env) {
     let files = vec![
         (env.path("a-0/one"), b"1".to_vec()),
         (env.path("a-0/two"), pattern(4, 9_000).to_vec()),
@@ -94,7 +94,7 @@ pub(crate) async fn new_files_are_created_with_their_directories<R: Runtime>(rt:
     assert_eq!(refused.cause.raw_os_error(), Some(libc::EISDIR), "{refused}");
 }
 
-pub(crate) async fn rename_replaces<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn rename_replaces(rt: Runtime, env: Env) {
     let (a, b) = (env.path("a"), env.path("b"));
     rt.write_file_atomic(&a, b"a").await.unwrap();
     rt.write_file_atomic(&b, b"b").await.unwrap();
@@ -104,7 +104,7 @@ pub(crate) async fn rename_replaces<R: Runtime>(rt: R, env: Env) {
     assert_eq!(rt.read_file(&b).await.unwrap(), b"a");
 }
 
-pub(crate) async fn directories_are_renamed<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn directories_are_renamed(rt: Runtime, env: Env) {
     rt.create_dir_all(&env.path("t-0")).await.unwrap();
     let options = OpenOptions { create: true, ..OpenOptions::default() };
     let file = rt.open(&env.path("t-0/log"), options).await.unwrap();
@@ -114,7 +114,7 @@ pub(crate) async fn directories_are_renamed<R: Runtime>(rt: R, env: Env) {
     assert_eq!(kind(rt.list_dir(&env.path("t-0")).await), Some(IoErrorKind::NotFound));
 }
 
-pub(crate) async fn removal<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn removal(rt: Runtime, env: Env) {
     rt.create_dir_all(&env.path("d/e")).await.unwrap();
     for name in ["f", "d/f", "d/e/f"] {
         rt.write_file_atomic(&env.path(name), name.as_bytes()).await.unwrap();
@@ -126,7 +126,7 @@ pub(crate) async fn removal<R: Runtime>(rt: R, env: Env) {
     assert_eq!(names(&rt, &env.dir).await, ["f"]);
 }
 
-pub(crate) async fn missing_files_and_directories_are_not_found<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn missing_files_and_directories_are_not_found(rt: Runtime, env: Env) {
     let no = env.path("no");
     assert_eq!(kind(rt.read_file(&no).await), Some(IoErrorKind::NotFound));
     assert_eq!(kind(rt.list_dir(&no).await), Some(IoErrorKind::NotFound));
@@ -137,7 +137,7 @@ pub(crate) async fn missing_files_and_directories_are_not_found<R: Runtime>(rt: 
     assert!(error.to_string().contains(&no.display().to_string()), "the error names the file: {error}");
 }
 
-pub(crate) async fn lock_twice<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn lock_twice(rt: Runtime, env: Env) {
     let (one, two) = (env.path("one.lock"), env.path("two.lock"));
     let held = rt.try_lock(&one).unwrap();
     let refused = rt.try_lock(&one).err().expect("the lock is held");
@@ -147,11 +147,11 @@ pub(crate) async fn lock_twice<R: Runtime>(rt: R, env: Env) {
     let _again = rt.try_lock(&one).expect("dropping a lock releases it");
 }
 
-pub(crate) async fn space_is_reported<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn space_is_reported(rt: Runtime, env: Env) {
     assert!(rt.free_bytes(&env.dir).await.unwrap() > 1 << 20);
 }
 
-pub(crate) async fn files_have_a_modification_time<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn files_have_a_modification_time(rt: Runtime, env: Env) {
     const LONG_AGO: i64 = 1_000_000_000_123;
     let path = env.path("file");
     let file = rt.open(&path, OpenOptions { create: true, ..OpenOptions::default() }).await.unwrap();

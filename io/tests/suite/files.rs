@@ -7,11 +7,11 @@ use futures_util::future::join_all;
 
 const CREATE: OpenOptions = OpenOptions { create: true, create_new: false, truncate: false, read_only: false };
 
-async fn created<R: Runtime>(rt: &R, env: &Env, name: &str) -> R::File {
+async fn created(rt: &Runtime, env: &Env, name: &str) -> File {
     rt.open(&env.path(name), CREATE).await.expect("a new file")
 }
 
-pub(crate) async fn write_then_read<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn write_then_read(rt: Runtime, env: Env) {
     let data = pattern(1, 4 * BLOCK);
     let file = created(&rt, &env, "f").await;
     assert_eq!(file.size().await.unwrap(), 0);
@@ -26,7 +26,7 @@ pub(crate) async fn write_then_read<R: Runtime>(rt: R, env: Env) {
     assert_eq!(rt.read_file(&env.path("f")).await.unwrap(), data);
 }
 
-pub(crate) async fn reads_at_any_alignment<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn reads_at_any_alignment(rt: Runtime, env: Env) {
     let data = pattern(2, 3 * BLOCK);
     let file = created(&rt, &env, "f").await;
     file.write_at(0, std::slice::from_ref(&data)).await.unwrap();
@@ -39,7 +39,7 @@ pub(crate) async fn reads_at_any_alignment<R: Runtime>(rt: R, env: Env) {
     }
 }
 
-pub(crate) async fn reads_stop_at_the_end<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn reads_stop_at_the_end(rt: Runtime, env: Env) {
     let data = pattern(3, 2 * BLOCK);
     let file = created(&rt, &env, "f").await;
     assert!(file.read_at(0, 10).await.unwrap().is_empty(), "an empty file has no bytes");
@@ -52,7 +52,7 @@ pub(crate) async fn reads_stop_at_the_end<R: Runtime>(rt: R, env: Env) {
     assert_eq!(file.read_at(BLOCK as u64, 2 * BLOCK).await.unwrap(), data[BLOCK..data.len() - 1000]);
 }
 
-pub(crate) async fn gathers_parts_of_any_length<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn gathers_parts_of_any_length(rt: Runtime, env: Env) {
     let data = pattern(4, 3 * BLOCK);
     let file = created(&rt, &env, "f").await;
     let cuts = [0, 1, 1, 61, 4000, 4096, 4097, 9000, data.len()];
@@ -63,7 +63,7 @@ pub(crate) async fn gathers_parts_of_any_length<R: Runtime>(rt: R, env: Env) {
     assert_eq!(file.size().await.unwrap(), 4 * BLOCK as u64);
 }
 
-pub(crate) async fn truncate_shortens_and_extends<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn truncate_shortens_and_extends(rt: Runtime, env: Env) {
     let data = pattern(5, 2 * BLOCK);
     let file = created(&rt, &env, "f").await;
     file.write_at(0, std::slice::from_ref(&data)).await.unwrap();
@@ -78,7 +78,7 @@ pub(crate) async fn truncate_shortens_and_extends<R: Runtime>(rt: R, env: Env) {
     assert_eq!(rt.read_file(&env.path("f")).await.unwrap(), b"");
 }
 
-pub(crate) async fn reserve_does_not_change_the_length<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn reserve_does_not_change_the_length(rt: Runtime, env: Env) {
     let file = created(&rt, &env, "f").await;
     file.reserve(64 * BLOCK as u64).await.unwrap();
     assert_eq!(file.size().await.unwrap(), 0);
@@ -91,7 +91,7 @@ pub(crate) async fn reserve_does_not_change_the_length<R: Runtime>(rt: R, env: E
     assert_eq!(file.read_at(0, BLOCK).await.unwrap(), data[..100]);
 }
 
-pub(crate) async fn open_options<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn open_options(rt: Runtime, env: Env) {
     let path = env.path("f");
     assert_eq!(kind(rt.open(&path, OpenOptions::default()).await), Some(IoErrorKind::NotFound));
     let fresh = OpenOptions { create_new: true, ..CREATE };
@@ -110,7 +110,7 @@ pub(crate) async fn open_options<R: Runtime>(rt: R, env: Env) {
     assert_eq!(kind(rt.open(&env.path("no/f"), CREATE).await), Some(IoErrorKind::NotFound));
 }
 
-pub(crate) async fn writes_in_flight_together<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn writes_in_flight_together(rt: Runtime, env: Env) {
     let file = created(&rt, &env, "f").await;
     let blocks: Vec<Bytes> = (0..16).map(|n| pattern(n, BLOCK)).collect();
     let writes = blocks.iter().enumerate().rev();
@@ -123,7 +123,7 @@ pub(crate) async fn writes_in_flight_together<R: Runtime>(rt: R, env: Env) {
     }
 }
 
-pub(crate) async fn a_large_write<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn a_large_write(rt: Runtime, env: Env) {
     let data = pattern(8, 3 << 20);
     let file = created(&rt, &env, "f").await;
     file.write_at(BLOCK as u64, std::slice::from_ref(&data)).await.unwrap();
@@ -131,7 +131,7 @@ pub(crate) async fn a_large_write<R: Runtime>(rt: R, env: Env) {
     assert_eq!(file.read_at(BLOCK as u64 + 777, 2 << 20).await.unwrap(), data[777..777 + (2 << 20)]);
 }
 
-pub(crate) async fn overwriting_in_place<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn overwriting_in_place(rt: Runtime, env: Env) {
     let file = created(&rt, &env, "f").await;
     file.write_at(0, &[pattern(9, 3 * BLOCK)]).await.unwrap();
     let before = file.read_at(BLOCK as u64, BLOCK).await.unwrap();
@@ -142,14 +142,14 @@ pub(crate) async fn overwriting_in_place<R: Runtime>(rt: R, env: Env) {
     assert_eq!(file.size().await.unwrap(), 3 * BLOCK as u64);
 }
 
-pub(crate) async fn sparse_files_read_as_zero<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn sparse_files_read_as_zero(rt: Runtime, env: Env) {
     let file = created(&rt, &env, "f").await;
     file.write_at(10 * BLOCK as u64, &[pattern(10, BLOCK)]).await.unwrap();
     assert_eq!(file.size().await.unwrap(), 11 * BLOCK as u64);
     assert_eq!(file.read_at(3, 10 * BLOCK - 3).await.unwrap(), vec![0; 10 * BLOCK - 3]);
 }
 
-pub(crate) async fn two_handles_of_one_file<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn two_handles_of_one_file(rt: Runtime, env: Env) {
     let (a, b) = (created(&rt, &env, "f").await, created(&rt, &env, "f").await);
     a.write_at(0, &[pattern(11, BLOCK)]).await.unwrap();
     assert_eq!(b.read_at(0, BLOCK).await.unwrap(), pattern(11, BLOCK));
@@ -158,7 +158,7 @@ pub(crate) async fn two_handles_of_one_file<R: Runtime>(rt: R, env: Env) {
     assert_eq!(b.read_at(0, BLOCK).await.unwrap(), pattern(11, BLOCK));
 }
 
-pub(crate) async fn durable_writes_read_back<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn durable_writes_read_back(rt: Runtime, env: Env) {
     let file = created(&rt, &env, "f").await;
     let data = pattern(12, 700 * BLOCK);
     let mut written = 0;

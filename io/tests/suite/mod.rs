@@ -1,4 +1,4 @@
-//! Test cases for every backend, generic over [`Runtime`](coreline_io::Runtime). `sim.rs` and `linux/mod.rs` turn each case
+//! Test cases for every backend. `sim.rs` and `linux/mod.rs` turn each case
 //! into a test with `for_each_case!`.
 //!
 //! A case gets an empty directory and an address to listen on. It must not depend on the duration of any operation.

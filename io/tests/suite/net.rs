@@ -2,14 +2,14 @@
 
 use super::{Env, kind, pattern, read_exact, read_to_end, send};
 use bytes::{Bytes, BytesMut};
-use coreline_io::{IoErrorKind, ListenOptions, Listener, Net, Runtime, Stream, TaskGroup};
+use coreline_io::{IoErrorKind, ListenOptions, Runtime, Stream, TaskGroup};
 use futures_util::future::{join, join_all};
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
 /// Creates a connection. Returns the client's end and the server's end.
-async fn pair<R: Runtime>(rt: &R, env: &Env) -> (<R as Net>::Stream, <R as Net>::Stream) {
+async fn pair(rt: &Runtime, env: &Env) -> (coreline_io::Socket, coreline_io::Socket) {
     let listener = rt.listen(env.any_port(), ListenOptions::default()).await.unwrap();
     let (client, server) = join(rt.connect(listener.local_addr()), listener.accept()).await;
     (client.unwrap(), server.unwrap())
@@ -26,7 +26,7 @@ async fn serve_echo(stream: impl Stream) {
     }
 }
 
-pub(crate) async fn echo<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn echo(rt: Runtime, env: Env) {
     let (client, server) = pair(&rt, &env).await;
     let echo = rt.spawn(TaskGroup::Requests, "echo", serve_echo(server));
     for (n, len) in [1, 10, 5000, 3, 20_000].into_iter().enumerate() {
@@ -38,7 +38,7 @@ pub(crate) async fn echo<R: Runtime>(rt: R, env: Env) {
     echo.await;
 }
 
-pub(crate) async fn many_parts<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn many_parts(rt: Runtime, env: Env) {
     let (client, server) = pair(&rt, &env).await;
     let data = pattern(1, 700_000);
     let mut parts = VecDeque::new();
@@ -57,7 +57,7 @@ pub(crate) async fn many_parts<R: Runtime>(rt: R, env: Env) {
     assert_eq!(received, data);
 }
 
-pub(crate) async fn read_at_least<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn read_at_least(rt: Runtime, env: Env) {
     let (client, server) = pair(&rt, &env).await;
     let data = pattern(5, 300_000);
     let sending = async {
@@ -95,7 +95,7 @@ pub(crate) async fn read_at_least<R: Runtime>(rt: R, env: Env) {
     assert_eq!(got, data[..500]);
 }
 
-pub(crate) async fn readable_and_buffered<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn readable_and_buffered(rt: Runtime, env: Env) {
     let (client, server) = pair(&rt, &env).await;
     let data = pattern(6, 30_000);
     // Some bytes have arrived, and some of these were read, before the wait for all begins.
@@ -130,7 +130,7 @@ pub(crate) async fn readable_and_buffered<R: Runtime>(rt: R, env: Env) {
     server.readable(1000).await.unwrap();
 }
 
-pub(crate) async fn the_end_of_a_stream<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn the_end_of_a_stream(rt: Runtime, env: Env) {
     let (client, server) = pair(&rt, &env).await;
     send(&client, &b"last words"[..]).await;
     drop(client);
@@ -139,7 +139,7 @@ pub(crate) async fn the_end_of_a_stream<R: Runtime>(rt: R, env: Env) {
     assert_eq!(server.read(&mut buf).await.unwrap(), 0, "later reads return 0 too");
 }
 
-pub(crate) async fn shutdown_wakes_a_reader<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn shutdown_wakes_a_reader(rt: Runtime, env: Env) {
     let (client, server) = pair(&rt, &env).await;
     let client = Rc::new(client);
     let reading = {
@@ -157,14 +157,14 @@ pub(crate) async fn shutdown_wakes_a_reader<R: Runtime>(rt: R, env: Env) {
     assert_eq!(kind(refused), Some(IoErrorKind::Disconnected));
 }
 
-pub(crate) async fn connection_refused<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn connection_refused(rt: Runtime, env: Env) {
     let listener = rt.listen(env.any_port(), ListenOptions::default()).await.unwrap();
     let address = listener.local_addr();
     drop(listener);
     assert_eq!(kind(rt.connect(address).await), Some(IoErrorKind::Disconnected));
 }
 
-pub(crate) async fn addresses<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn addresses(rt: Runtime, env: Env) {
     let listener = rt.listen(env.any_port(), ListenOptions::default()).await.unwrap();
     let address = listener.local_addr();
     assert_eq!(address.ip(), env.ip);
@@ -174,7 +174,7 @@ pub(crate) async fn addresses<R: Runtime>(rt: R, env: Env) {
     assert_eq!(server.unwrap().peer_addr().ip(), env.ip);
 }
 
-pub(crate) async fn listening_twice<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn listening_twice(rt: Runtime, env: Env) {
     let alone = ListenOptions { reuse_port: false, ..ListenOptions::default() };
     let first = rt.listen(env.any_port(), alone).await.unwrap();
     assert_eq!(kind(rt.listen(first.local_addr(), alone).await), Some(IoErrorKind::AddrInUse));
@@ -182,7 +182,7 @@ pub(crate) async fn listening_twice<R: Runtime>(rt: R, env: Env) {
     assert_ne!(first.local_addr(), other.local_addr());
 }
 
-pub(crate) async fn shared_port<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn shared_port(rt: Runtime, env: Env) {
     let first = rt.listen(env.any_port(), ListenOptions::default()).await.unwrap();
     let address = first.local_addr();
     let second = rt.listen(address, ListenOptions::default()).await.unwrap();
@@ -203,7 +203,7 @@ pub(crate) async fn shared_port<R: Runtime>(rt: R, env: Env) {
     }
 }
 
-pub(crate) async fn pack_and_unpack<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn pack_and_unpack(rt: Runtime, env: Env) {
     let (client, server) = pair(&rt, &env).await;
     send(&client, &b"before"[..]).await;
     assert_eq!(read_exact(&server, 3).await, &b"bef"[..]);
@@ -218,13 +218,13 @@ pub(crate) async fn pack_and_unpack<R: Runtime>(rt: R, env: Env) {
     assert_eq!(read_exact(&client, 6).await, &b"answer"[..]);
 }
 
-pub(crate) async fn a_dropped_parcel_closes<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn a_dropped_parcel_closes(rt: Runtime, env: Env) {
     let (client, server) = pair(&rt, &env).await;
     drop(rt.pack(server));
     assert!(matches!(read_to_end(&client).await.as_deref(), Ok([])), "the connection was not closed");
 }
 
-pub(crate) async fn large_transfers_in_both_directions<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn large_transfers_in_both_directions(rt: Runtime, env: Env) {
     let (client, server) = pair(&rt, &env).await;
     let (up, down) = (pattern(2, 900_000), pattern(3, 900_000));
     let (sent, received, sent_back, received_back) = futures_util::join!(
@@ -238,7 +238,7 @@ pub(crate) async fn large_transfers_in_both_directions<R: Runtime>(rt: R, env: E
     assert_eq!(received_back, down);
 }
 
-pub(crate) async fn many_connections<R: Runtime>(rt: R, env: Env) {
+pub(crate) async fn many_connections(rt: Runtime, env: Env) {
     let listener = rt.listen(env.any_port(), ListenOptions::default()).await.unwrap();
     let address = listener.local_addr();
     let acceptor = rt.clone();

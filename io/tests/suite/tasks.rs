@@ -10,7 +10,7 @@ use std::time::Duration;
 
 const GROUP: TaskGroup = TaskGroup::Requests;
 
-pub(crate) async fn timers_fire_in_order<R: Runtime>(rt: R, _env: Env) {
+pub(crate) async fn timers_fire_in_order(rt: Runtime, _env: Env) {
     // When each timer was due. A busy machine may let time pass before the next task begins its own.
     let fired = Rc::new(RefCell::new(Vec::new()));
     let tasks = [60, 0, 120, 180].map(|ms| {
@@ -26,7 +26,7 @@ pub(crate) async fn timers_fire_in_order<R: Runtime>(rt: R, _env: Env) {
     assert!(fired.borrow().is_sorted(), "{fired:?}");
 }
 
-pub(crate) async fn a_sleep_is_long_enough<R: Runtime>(rt: R, _env: Env) {
+pub(crate) async fn a_sleep_is_long_enough(rt: Runtime, _env: Env) {
     for micros in [0, 1, 100, 3000] {
         let (before, duration) = (rt.now(), Duration::from_micros(micros));
         rt.sleep(duration).await;
@@ -35,7 +35,7 @@ pub(crate) async fn a_sleep_is_long_enough<R: Runtime>(rt: R, _env: Env) {
     }
 }
 
-pub(crate) async fn spawn_and_join<R: Runtime>(rt: R, _env: Env) {
+pub(crate) async fn spawn_and_join(rt: Runtime, _env: Env) {
     let spawner = rt.clone();
     let sum = rt.spawn(GROUP, "outer", async move {
         let parts: Vec<_> = (0..10u32)
@@ -52,7 +52,7 @@ pub(crate) async fn spawn_and_join<R: Runtime>(rt: R, _env: Env) {
     assert_eq!(sum.await, 45);
 }
 
-pub(crate) async fn a_dropped_handle_runs_on<R: Runtime>(rt: R, _env: Env) {
+pub(crate) async fn a_dropped_handle_runs_on(rt: Runtime, _env: Env) {
     let (sender, receiver) = oneshot();
     let sleeper = rt.clone();
     drop(rt.spawn(GROUP, "detached", async move {
@@ -62,7 +62,7 @@ pub(crate) async fn a_dropped_handle_runs_on<R: Runtime>(rt: R, _env: Env) {
     assert_eq!(receiver.await, Some(7));
 }
 
-pub(crate) async fn yielding_lets_others_run<R: Runtime>(rt: R, _env: Env) {
+pub(crate) async fn yielding_lets_others_run(rt: Runtime, _env: Env) {
     let done = Rc::new(Cell::new(false));
     let set = done.clone();
     rt.spawn(GROUP, "other", async move { set.set(true) });
@@ -78,7 +78,7 @@ pub(crate) async fn yielding_lets_others_run<R: Runtime>(rt: R, _env: Env) {
     }
 }
 
-pub(crate) async fn every_group_runs<R: Runtime>(rt: R, _env: Env) {
+pub(crate) async fn every_group_runs(rt: Runtime, _env: Env) {
     let tasks = TaskGroup::ALL.map(|group| {
         let sleeper = rt.clone();
         rt.spawn(group, "member", async move {
@@ -89,7 +89,7 @@ pub(crate) async fn every_group_runs<R: Runtime>(rt: R, _env: Env) {
     assert_eq!(join_all(tasks).await, TaskGroup::ALL);
 }
 
-pub(crate) async fn a_dropped_sleep_is_harmless<R: Runtime>(rt: R, _env: Env) {
+pub(crate) async fn a_dropped_sleep_is_harmless(rt: Runtime, _env: Env) {
     for long in [Duration::from_secs(3600), Duration::MAX] {
         let never = rt.sleep(long);
         let soon = rt.sleep(Duration::from_millis(1));
@@ -100,7 +100,7 @@ pub(crate) async fn a_dropped_sleep_is_harmless<R: Runtime>(rt: R, _env: Env) {
     }
 }
 
-pub(crate) async fn clocks<R: Runtime>(rt: R, _env: Env) {
+pub(crate) async fn clocks(rt: Runtime, _env: Env) {
     let (a, wall_a) = (rt.now(), rt.wall_ms());
     rt.sleep(Duration::from_millis(2)).await;
     let (b, wall_b) = (rt.now(), rt.wall_ms());
@@ -110,12 +110,12 @@ pub(crate) async fn clocks<R: Runtime>(rt: R, _env: Env) {
     assert_eq!(a.plus(b.since(a)), b);
 }
 
-pub(crate) async fn entropy<R: Runtime>(rt: R, _env: Env) {
+pub(crate) async fn entropy(rt: Runtime, _env: Env) {
     let numbers: std::collections::BTreeSet<u64> = (0..100).map(|_| rt.next_u64()).collect();
     assert_eq!(numbers.len(), 100);
 }
 
-pub(crate) async fn semaphore_is_fair<R: Runtime>(rt: R, _env: Env) {
+pub(crate) async fn semaphore_is_fair(rt: Runtime, _env: Env) {
     let semaphore = Semaphore::new(4);
     let held = semaphore.try_acquire(4).unwrap();
     let order = Rc::new(RefCell::new(Vec::new()));
@@ -139,7 +139,7 @@ pub(crate) async fn semaphore_is_fair<R: Runtime>(rt: R, _env: Env) {
     assert_eq!(semaphore.available(), 4);
 }
 
-pub(crate) async fn semaphore_limits_users<R: Runtime>(rt: R, _env: Env) {
+pub(crate) async fn semaphore_limits_users(rt: Runtime, _env: Env) {
     let (semaphore, used) = (Semaphore::new(10), Rc::new(Cell::new(0)));
     let tasks = (0..30).map(|n| {
         let (rt, semaphore, used) = (rt.clone(), semaphore.clone(), used.clone());
@@ -156,7 +156,7 @@ pub(crate) async fn semaphore_limits_users<R: Runtime>(rt: R, _env: Env) {
     assert_eq!(semaphore.available(), 10);
 }
 
-pub(crate) async fn a_dropped_wait_for_a_semaphore<R: Runtime>(rt: R, _env: Env) {
+pub(crate) async fn a_dropped_wait_for_a_semaphore(rt: Runtime, _env: Env) {
     let semaphore = Semaphore::new(2);
     let held = semaphore.try_acquire(1).unwrap();
     {
@@ -172,7 +172,7 @@ pub(crate) async fn a_dropped_wait_for_a_semaphore<R: Runtime>(rt: R, _env: Env)
     assert_eq!(semaphore.available(), 2);
 }
 
-pub(crate) async fn notify_wakes_all<R: Runtime>(rt: R, _env: Env) {
+pub(crate) async fn notify_wakes_all(rt: Runtime, _env: Env) {
     let notify = Rc::new(Notify::default());
     let waiters: Vec<_> = (0..5)
         .map(|_| {
@@ -188,7 +188,7 @@ pub(crate) async fn notify_wakes_all<R: Runtime>(rt: R, _env: Env) {
     assert_eq!(notify.waiting(), 0);
 }
 
-pub(crate) async fn oneshot_between_tasks<R: Runtime>(rt: R, _env: Env) {
+pub(crate) async fn oneshot_between_tasks(rt: Runtime, _env: Env) {
     let (sender, receiver) = oneshot::<u32>();
     rt.spawn(GROUP, "sender", async move { sender.send(5) });
     assert_eq!(receiver.await, Some(5));

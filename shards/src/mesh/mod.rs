@@ -35,7 +35,7 @@ use std::task::{Context, Poll, ready};
 
 #[cfg(feature = "uring")]
 pub(crate) use state::Packet;
-pub(crate) use tasks::{Delivery, Host, start};
+pub(crate) use tasks::{Delivery, start};
 
 /// The most calls from one shard to one peer that may wait for a reply at the same time.
 pub const CALL_CREDITS: usize = 256;

@@ -4,16 +4,11 @@ use super::link::{LinkReceiver, LinkSender, queue};
 use super::state::{MeshState, Outgoing, Packet};
 use super::{Mesh, MeshProtocol, PACKET_MESSAGES_MAX, RING_CAPACITY};
 use crate::ShardId;
-use coreline_io::{Clock, Entropy, TaskGroup, Tasks};
+use coreline_io::{Runtime, TaskGroup};
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
-
-/// The parts of a runtime that the mesh needs.
-pub(crate) trait Host: Clock + Entropy + Tasks + Clone + 'static {}
-
-impl<T: Clock + Entropy + Tasks + Clone + 'static> Host for T {}
 
 /// The time at which packets are taken off a ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,8 +23,8 @@ pub(crate) enum Delivery {
 pub(crate) type Link<P> = (LinkSender<Packet<P>>, LinkReceiver<Packet<P>>);
 
 /// Starts the mesh of shard `me`. `links` has an entry for each shard, which is `None` for `me`.
-pub(crate) fn start<R: Host, P: MeshProtocol>(
-    runtime: &R,
+pub(crate) fn start<P: MeshProtocol>(
+    runtime: &Runtime,
     me: ShardId,
     links: Vec<Option<Link<P>>>,
     delivery: Delivery,
@@ -63,7 +58,7 @@ impl<P: MeshProtocol> Drop for CloseOnDrop<P> {
 
 /// Sends the messages that other tasks have queued. It runs after these tasks, because they wake it, and so it finds the
 /// messages of all of them.
-async fn send<R: Host, P: MeshProtocol>(runtime: R, mesh: Rc<MeshState<P>>, links: Vec<LinkSender<Packet<P>>>) {
+async fn send<P: MeshProtocol>(runtime: Runtime, mesh: Rc<MeshState<P>>, links: Vec<LinkSender<Packet<P>>>) {
     let _close = CloseOnDrop(Rc::clone(&mesh));
     loop {
         match poll_fn(|cx| mesh.poll_outgoing(cx)).await {
@@ -87,8 +82,8 @@ async fn send<R: Host, P: MeshProtocol>(runtime: R, mesh: Rc<MeshState<P>>, link
 
 /// Receives from one peer. Handles all messages in the ring without a pause, so that the replies go out as one packet. But
 /// after [`PACKET_MESSAGES_MAX`] messages other tasks get their turn, so that no peer can take over this shard.
-async fn receive<R: Host, P: MeshProtocol>(
-    runtime: R,
+async fn receive<P: MeshProtocol>(
+    runtime: Runtime,
     mesh: Rc<MeshState<P>>,
     from: ShardId,
     mut link: LinkReceiver<Packet<P>>,
@@ -125,7 +120,7 @@ async fn receive<R: Host, P: MeshProtocol>(
 
 /// Waits at random: often not at all, often for a few turns of other tasks, and sometimes for up to 2 ms, as if the
 /// core were busy.
-async fn random_delay<R: Host>(runtime: &R) {
+async fn random_delay(runtime: &Runtime) {
     let dice = runtime.next_u64();
     match dice % 8 {
         0 => runtime.sleep(Duration::from_micros(dice / 8 % 2_000)).await,

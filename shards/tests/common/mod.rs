@@ -3,7 +3,7 @@
 #![allow(dead_code, unreachable_pub, reason = "no test binary uses all of it")]
 
 use bytes::{Bytes, BytesMut};
-use coreline_io::{Clock, Entropy, ListenOptions, Listener, Runtime, Stream, TaskGroup, Tasks};
+use coreline_io::{ListenOptions, Runtime, Socket, Stream, TaskGroup};
 use coreline_shards::mesh::{CALL_CREDITS, EVENT_CREDITS, LONG_CALLS_MAX};
 use coreline_shards::{
     CallReply, HandOff, Mesh, MeshClosed, MeshHandler, MeshProtocol, ReplyTo, ShardContext, ShardId,
@@ -17,9 +17,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-
-pub trait Host: Clock + Entropy + Tasks + Clone + 'static {}
-impl<T: Clock + Entropy + Tasks + Clone + 'static> Host for T {}
 
 pub struct TestMesh;
 
@@ -55,14 +52,14 @@ impl MeshProtocol for TestMesh {
     type Event = Event;
 }
 
-pub type Ctx<R> = ShardContext<R, TestMesh>;
+pub type Ctx = ShardContext<TestMesh>;
 
 /// A function that handles a connection when it arrives.
 type Adopt = Rc<dyn Fn(HandOff)>;
 
 /// A handler that checks the order of messages. It replies at once or later, at random.
-pub struct Handler<R> {
-    runtime: R,
+pub struct Handler {
+    runtime: Runtime,
     expected: Vec<Cell<u64>>,
     held: RefCell<Vec<ReplyTo<TestMesh>>>,
     pub events: Cell<u64>,
@@ -70,8 +67,8 @@ pub struct Handler<R> {
     in_handler: Cell<bool>,
 }
 
-impl<R: Host> Handler<R> {
-    pub fn new(ctx: &Ctx<R>) -> Rc<Self> {
+impl Handler {
+    pub fn new(ctx: &Ctx) -> Rc<Self> {
         Rc::new(Self {
             runtime: ctx.runtime.clone(),
             expected: (0..ctx.shards).map(|_| Cell::new(0)).collect(),
@@ -82,7 +79,7 @@ impl<R: Host> Handler<R> {
         })
     }
 
-    pub fn install(ctx: &Ctx<R>) -> Rc<Self> {
+    pub fn install(ctx: &Ctx) -> Rc<Self> {
         let handler = Self::new(ctx);
         ctx.mesh.serve(handler.clone());
         handler
@@ -104,7 +101,7 @@ impl<R: Host> Handler<R> {
     }
 }
 
-impl<R: Host> MeshHandler<TestMesh> for Handler<R> {
+impl MeshHandler<TestMesh> for Handler {
     fn on_request(&self, from: ShardId, request: Request, reply: ReplyTo<TestMesh>) {
         assert_eq!(reply.caller(), from);
         match request {
@@ -192,13 +189,13 @@ impl Numbered {
 pub type Outcome = Result<(), String>;
 
 /// Every shard floods all shards, including itself, with calls and events. Calls do not wait for earlier replies.
-pub async fn flood<R: Host>(ctx: Ctx<R>, calls: u64, events: u64) -> Outcome {
+pub async fn flood(ctx: Ctx, calls: u64, events: u64) -> Outcome {
     let _handler = Handler::install(&ctx);
     flood_served(ctx, calls, events).await
 }
 
 /// Works like [`flood`], for a caller that has installed a handler.
-pub async fn flood_served<R: Host>(ctx: Ctx<R>, calls: u64, events: u64) -> Outcome {
+pub async fn flood_served(ctx: Ctx, calls: u64, events: u64) -> Outcome {
     let lines: Vec<_> = ShardId::all(ctx.shards).map(|to| Numbered::new(&ctx.mesh, to)).collect();
     let tasks = lines.iter().flat_map(|line| {
         let (runtime, caller, poster) = (ctx.runtime.clone(), Rc::clone(line), Rc::clone(line));
@@ -249,7 +246,7 @@ async fn check_dropped(reply: CallReply<TestMesh>) {
 }
 
 /// If a receiver does not reply, its caller must wait at the limit of calls, and continue after the replies.
-pub async fn back_pressure<R: Host>(ctx: Ctx<R>) -> Outcome {
+pub async fn back_pressure(ctx: Ctx) -> Outcome {
     let handler = Handler::install(&ctx);
     if ctx.shard.0 != 0 {
         return Ok(());
@@ -283,7 +280,7 @@ pub async fn back_pressure<R: Host>(ctx: Ctx<R>) -> Outcome {
 }
 
 /// Calls that take long leave credits to others, also once their callers have given up.
-pub async fn long_calls<R: Host>(ctx: Ctx<R>) -> Outcome {
+pub async fn long_calls(ctx: Ctx) -> Outcome {
     let _handler = Handler::install(&ctx);
     if ctx.shard.0 != 0 {
         return Ok(());
@@ -313,7 +310,7 @@ pub async fn long_calls<R: Host>(ctx: Ctx<R>) -> Outcome {
 }
 
 /// A probe gets its reply while other calls hold all credits, and adds none.
-pub async fn probes<R: Host>(ctx: Ctx<R>) -> Outcome {
+pub async fn probes(ctx: Ctx) -> Outcome {
     let _handler = Handler::install(&ctx);
     if ctx.shard.0 != 0 {
         return Ok(());
@@ -333,7 +330,7 @@ pub async fn probes<R: Host>(ctx: Ctx<R>) -> Outcome {
 }
 
 /// Events stop at their limit, and acknowledgements return their credits.
-pub async fn event_limit<R: Host>(ctx: Ctx<R>) -> Outcome {
+pub async fn event_limit(ctx: Ctx) -> Outcome {
     let _handler = Handler::install(&ctx);
     for to in ShardId::all(ctx.shards) {
         let line = Numbered::new(&ctx.mesh, to);
@@ -355,7 +352,7 @@ pub async fn event_limit<R: Host>(ctx: Ctx<R>) -> Outcome {
 }
 
 /// Callers give up at different points: while they wait for a credit, with the credit, and while they wait for the reply.
-pub async fn abandoned<R: Host>(ctx: Ctx<R>) -> Outcome {
+pub async fn abandoned(ctx: Ctx) -> Outcome {
     let _handler = Handler::install(&ctx);
     for to in ShardId::all(ctx.shards) {
         let line = Numbered::new(&ctx.mesh, to);
@@ -377,7 +374,7 @@ pub async fn abandoned<R: Host>(ctx: Ctx<R>) -> Outcome {
 }
 
 /// Messages that arrive before there is a handler wait for it, in order. Replies do not wait behind them.
-pub async fn late_handler<R: Host>(ctx: Ctx<R>) -> Outcome {
+pub async fn late_handler(ctx: Ctx) -> Outcome {
     const EARLY: u64 = 100;
     let mut replies = Vec::new();
     for to in ShardId::all(ctx.shards) {
@@ -403,7 +400,7 @@ pub async fn late_handler<R: Host>(ctx: Ctx<R>) -> Outcome {
 }
 
 /// Shard 1 never replies. Calls of detached tasks must fail when the mesh closes; `ended` counts them.
-pub async fn close_during_calls<R: Host>(ctx: Ctx<R>, ended: Arc<AtomicUsize>) -> Outcome {
+pub async fn close_during_calls(ctx: Ctx, ended: Arc<AtomicUsize>) -> Outcome {
     let _handler = Handler::install(&ctx);
     if ctx.shard.0 == 1 {
         return Ok(());
@@ -425,7 +422,7 @@ pub async fn close_during_calls<R: Host>(ctx: Ctx<R>, ended: Arc<AtomicUsize>) -
 }
 
 /// The last shard asks for a stop and all shards see it. Shards whose main function has returned still reply to shard 0.
-pub async fn orderly_stop<R: Host>(ctx: Ctx<R>, returned: Arc<AtomicUsize>) -> Outcome {
+pub async fn orderly_stop(ctx: Ctx, returned: Arc<AtomicUsize>) -> Outcome {
     let _handler = Handler::install(&ctx);
     assert!(!ctx.shutdown.is_requested() || ctx.shard.index() != ctx.shards - 1);
     if ctx.shard.index() == ctx.shards - 1 {
@@ -451,7 +448,7 @@ pub async fn orderly_stop<R: Host>(ctx: Ctx<R>, returned: Arc<AtomicUsize>) -> O
 }
 
 /// The last shard fails. The others run until they are asked to stop.
-pub async fn one_fails<R: Host>(ctx: Ctx<R>) -> Outcome {
+pub async fn one_fails(ctx: Ctx) -> Outcome {
     if ctx.shard.index() == ctx.shards - 1 {
         return Err("out of luck".to_string());
     }
@@ -478,13 +475,13 @@ struct Session {
 
 /// A client connects to shard 0 and writes and reads without a pause, while its connection moves from shard to shard. Each
 /// shard echoes part of the bytes that it has read and leaves the rest to the next one.
-pub async fn hand_off<R: Runtime>(ctx: Ctx<R>, address: SocketAddr) -> Outcome {
+pub async fn hand_off(ctx: Ctx, address: SocketAddr) -> Outcome {
     let handler = Handler::install(&ctx);
     let adopting = ctx.clone();
     *handler.on_connection.borrow_mut() = Some(Rc::new(move |connection: HandOff| {
         let ctx = adopting.clone();
         let _detached = adopting.runtime.clone().spawn(TaskGroup::Requests, "adopted", async move {
-            let adopted = connection.adopt::<R, Session>(&ctx.runtime).expect("adopted");
+            let adopted = connection.adopt::<Session>(&ctx.runtime).expect("adopted");
             echo_and_pass_on(&ctx, adopted.stream, adopted.unread, adopted.session).await;
         });
     }));
@@ -505,7 +502,7 @@ pub async fn hand_off<R: Runtime>(ctx: Ctx<R>, address: SocketAddr) -> Outcome {
 }
 
 /// Reads some bytes, echoes some of the unread ones, and hands the connection with the rest to the next shard.
-async fn echo_and_pass_on<R: Runtime>(ctx: &Ctx<R>, stream: R::Stream, mut unread: BytesMut, mut session: Session) {
+async fn echo_and_pass_on(ctx: &Ctx, stream: Socket, mut unread: BytesMut, mut session: Session) {
     loop {
         if session.received < TOTAL {
             let mut some = BytesMut::with_capacity(CHUNK);
@@ -538,7 +535,7 @@ fn pattern(at: usize) -> u8 {
     ((at as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 56) as u8
 }
 
-async fn client<R: Runtime>(runtime: &R, address: SocketAddr) -> Outcome {
+async fn client(runtime: &Runtime, address: SocketAddr) -> Outcome {
     let stream = Rc::new(runtime.connect(address).await.map_err(|e| e.to_string())?);
     let writing = Rc::clone(&stream);
     let writer = runtime.spawn(TaskGroup::Background, "client-writes", async move {

@@ -8,8 +8,6 @@ use crate::{Driver, Head, Latest, Name, Nodes, trash};
 use coreline_cluster::controller::trash::{Naming, Trashed};
 use coreline_cluster::controller::{ConfigResource, MetadataRecord};
 use coreline_config::tiering::ENABLE;
-use coreline_io::Clock;
-use coreline_io::sim::SimRuntime;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +15,7 @@ use std::time::Duration;
 pub(super) const MINUTE: Duration = Duration::from_secs(60);
 
 impl World {
-    pub(super) async fn back_up_for(&self, driver: &Driver<SimRuntime>, minutes: u32) {
+    pub(super) async fn back_up_for(&self, driver: &Driver, minutes: u32) {
         for _ in 0..minutes {
             self.rt.sleep(MINUTE).await;
             assert_eq!(driver.back_up(Mode::Strict).await, Ok(Outcome::Complete));

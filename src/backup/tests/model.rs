@@ -8,10 +8,9 @@ use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, Partitio
 use coreline_formats::log::batch::{self, RecordBatchHeader};
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_formats::protocol::topic_name::{OFFSETS_TOPIC, STATE_TOPIC};
-use coreline_io::objects::{SimBucket, SimObjects};
-use coreline_io::sim::SimRuntime;
+use coreline_io::sim::{SimBucket, SimObjects};
 use coreline_io::sync::oneshot;
-use coreline_io::{Clock, Entropy, TaskGroup, Tasks};
+use coreline_io::{Runtime, TaskGroup};
 use coreline_jobs::{Jobs, Kind};
 use futures_util::future::{Either, LocalBoxFuture, ready, select};
 use std::cell::{Cell, RefCell};
@@ -72,14 +71,14 @@ pub(super) struct Log {
 }
 
 pub(super) struct World {
-    pub(super) rt: SimRuntime,
+    pub(super) rt: Runtime,
     pub(super) bucket: Rc<RefCell<SimBucket>>,
-    pub(super) store: SimObjects<SimRuntime>,
+    pub(super) store: SimObjects,
     pub(super) image: RefCell<Arc<ClusterImage>>,
     pub(super) logs: RefCell<BTreeMap<PartitionId, Log>>,
     /// For each partition of the state topic: how many commits it has decided, and how many of them are not complete.
     pub(super) commits: [Cell<(u64, u64)>; 2],
-    pub(super) workers: RefCell<Vec<Rc<Worker<SimRuntime>>>>,
+    pub(super) workers: RefCell<Vec<Rc<Worker>>>,
     pub(super) has_faults: Cell<bool>,
     /// The brokers that think they should take the backups, as bits.
     pub(super) drivers: Cell<u64>,
@@ -95,7 +94,7 @@ pub(super) struct World {
 }
 
 impl World {
-    pub(super) fn new(rt: &SimRuntime) -> Rc<Self> {
+    pub(super) fn new(rt: &Runtime) -> Rc<Self> {
         let bucket = Rc::default();
         let world = Rc::new(Self {
             rt: rt.clone(),
@@ -122,14 +121,14 @@ impl World {
         Archive::new(Rc::new(self.store.clone()))
     }
 
-    pub(super) fn new_worker(self: &Rc<Self>, broker: i32) -> Rc<Worker<SimRuntime>> {
+    pub(super) fn new_worker(self: &Rc<Self>, broker: i32) -> Rc<Worker> {
         let mut worker =
             Worker::new(self.rt.clone(), self.archive(), Rc::new(Broker(Rc::downgrade(self), BrokerId(broker))));
         worker.chunk_bytes = 8000;
         Rc::new(worker)
     }
 
-    pub(super) fn driver(self: &Rc<Self>, broker: i32) -> Driver<SimRuntime> {
+    pub(super) fn driver(self: &Rc<Self>, broker: i32) -> Driver {
         let cluster = Rc::new(Broker(Rc::downgrade(self), BrokerId(broker)));
         let schedule = Schedule { interval: INTERVAL, delete_delay: self.delete_delay.get(), keep: self.keep.get() };
         Driver::new(self.rt.clone(), self.archive(), cluster, schedule, self.jobs.track(Kind::Backup, ""))

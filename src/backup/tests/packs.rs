@@ -8,8 +8,8 @@ use coreline_cluster::controller::{ConfigResource, MetadataRecord};
 use coreline_config::tiering::ENABLE;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::batch::BatchBuilder;
-use coreline_io::objects::SimObjects;
-use coreline_io::{Clock, TaskGroup, Tasks};
+use coreline_io::TaskGroup;
+use coreline_io::sim::SimObjects;
 use futures_util::TryStreamExt;
 use std::rc::Rc;
 

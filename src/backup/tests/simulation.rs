@@ -10,9 +10,8 @@ use coreline_formats::ids::{BrokerId, Offset, PartitionId, ProducerEpoch, Produc
 use coreline_formats::log::batch::{self, BatchBuilder, TRANSACTIONAL};
 use coreline_formats::log::txn_marker::{EndTxnMarker, build_marker, read_marker};
 use coreline_formats::protocol::topic_name::{OFFSETS_TOPIC, STATE_TOPIC};
-use coreline_io::objects::{ObjectFaults, SimBucket, SimObjects};
-use coreline_io::sim::{SimOptions, SimWorld};
-use coreline_io::{Clock, TaskGroup, Tasks};
+use coreline_io::TaskGroup;
+use coreline_io::sim::{ObjectFaults, SimBucket, SimObjects, SimOptions, SimWorld};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

@@ -8,7 +8,6 @@ use crate::host::BalancerHost;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::commands::BalanceCommand;
 use coreline_formats::ids::BrokerId;
-use coreline_io::Clock;
 use futures_util::future::select;
 use std::pin::pin;
 use std::time::Duration;

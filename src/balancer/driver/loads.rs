@@ -6,7 +6,6 @@ use crate::host::BalancerHost;
 use crate::rates::{TopicSample, rows};
 use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_formats::protocol::replica_loads::{ReplicaLoadsRequest, ReplicaLoadsResponse};
-use coreline_io::{Clock, Tasks};
 use coreline_shards::ShardId;
 use futures_util::future::{Either, join_all, select};
 use std::collections::BTreeMap;

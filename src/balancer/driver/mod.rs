@@ -28,7 +28,7 @@ pub use metrics::Figures;
 
 use crate::host::BalancerHost;
 use coreline_cluster::controller::commands::check_is_cluster;
-use coreline_io::{TaskGroup, Tasks};
+use coreline_io::TaskGroup;
 use futures_util::future::{join3, select};
 use planner::Planner;
 use std::pin::pin;

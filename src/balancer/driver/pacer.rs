@@ -8,7 +8,6 @@ use coreline_cluster::controller::default_replicas::GrowthWatch;
 use coreline_cluster::singleton_tasks;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::pace_moves::PaceMovesRequest;
-use coreline_io::Clock;
 use futures_util::future::{join, join_all};
 
 /// Paces moves whenever there is a task with such moves, and this broker runs the balancer. Never returns.

@@ -11,7 +11,6 @@ use coreline_config::BalanceSettings;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::balance::{DescribeBalanceResponse, Scope};
-use coreline_io::Clock;
 use coreline_io::sync::Semaphore;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

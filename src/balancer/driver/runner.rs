@@ -14,7 +14,6 @@ use coreline_cluster::singleton_tasks;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::balance::Scope;
 use coreline_formats::protocol::replica_loads::{DiskMoveRow, ReplicaLoadsRequest};
-use coreline_io::Clock;
 use futures_util::future::select;
 use std::collections::BTreeSet;
 use std::pin::pin;

@@ -6,7 +6,6 @@ use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::balance::{Action, AlterBalanceRequest, AlterBalanceResponse};
-use coreline_io::Clock;
 use coreline_security::Rights;
 use coreline_security::acl_binding::Operation;
 

@@ -3,7 +3,6 @@
 use crate::host::BalancerHost;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::pace_moves::{PaceMovesRequest, PaceMovesResponse};
-use coreline_io::Clock;
 use coreline_security::Rights;
 use coreline_security::acl_binding::Operation;
 

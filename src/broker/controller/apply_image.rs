@@ -20,9 +20,9 @@ use std::time::Duration;
 const DELETIONS_AT_ONCE: usize = 256;
 
 /// Applies `new` to the log of a shard that has applied `old`.
-pub(crate) async fn apply_image<R: Runtime>(
-    runtime: &R,
-    store: &Stores<R>,
+pub(crate) async fn apply_image(
+    runtime: &Runtime,
+    store: &Stores,
     config: &BrokerConfig,
     shard: ShardId,
     old: &ClusterImage,
@@ -116,9 +116,9 @@ pub(crate) fn is_for_same_process(old: &ClusterImage, new: &ClusterImage, node: 
 }
 
 /// Gives the log of a shard new settings from the node's file, which topics inherit.
-pub(crate) async fn apply_settings<R: Runtime>(
-    runtime: &R,
-    store: &Stores<R>,
+pub(crate) async fn apply_settings(
+    runtime: &Runtime,
+    store: &Stores,
     config: &BrokerConfig,
     shard: ShardId,
     image: &ClusterImage,
@@ -190,7 +190,7 @@ pub(crate) fn role_of(partition: &PartitionImage, node: BrokerId) -> Role {
 
 /// Tells the store at the start which partitions this node has according to the metadata. The disk may hold others:
 /// also those that the metadata give to another broker are kept until somebody decides.
-fn announce_partitions<R: Runtime>(store: &Stores<R>, here: Here, image: &ClusterImage) {
+fn announce_partitions(store: &Stores, here: Here, image: &ClusterImage) {
     let is_here = move |partition: &PartitionImage| partition.is_on(here.node);
     // The partitions of a topic come one after the other, and to find a topic takes longer than all the rest.
     let last: Cell<Option<&TopicImage>> = Cell::new(None);
@@ -252,7 +252,7 @@ fn difference<'a>(config: &BrokerConfig, old: &'a ClusterImage, new: &'a Cluster
 }
 
 /// Deletes partitions concurrently: each deletion is a journal record, and concurrent ones share a group commit.
-async fn delete<R: Runtime>(store: &Stores<R>, partitions: impl Iterator<Item = (&str, PartitionId)>) {
+async fn delete(store: &Stores, partitions: impl Iterator<Item = (&str, PartitionId)>) {
     let one = async |(topic, id): (&str, PartitionId)| {
         if let Err(error) = store.delete(id).await {
             tracing::error!(topic, index = id.index.0, "failed to delete the partition's files: {error}");

@@ -16,7 +16,6 @@ use coreline_cluster::controller::{Command, Outcome};
 use coreline_cluster::stalls::Standing;
 use coreline_cluster::stalls::verdicts::Verdicts;
 use coreline_formats::ids::BrokerId;
-use coreline_io::Runtime;
 use coreline_io::sync::Notify;
 use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
@@ -28,11 +27,11 @@ const ROUND: Duration = Duration::from_millis(500);
 const SUSPENDED: Duration = Duration::from_secs(3);
 
 /// What this node knows of the brokers besides the metadata, as the active controller.
-pub(super) struct Brokers<R: Runtime> {
-    node: Rc<Node<R>>,
-    contacts: Rc<Contacts<R>>,
+pub(super) struct Brokers {
+    node: Rc<Node>,
+    contacts: Rc<Contacts>,
     commands: Rc<CommandQueue>,
-    quorum: Rc<Quorum<R>>,
+    quorum: Rc<Quorum>,
     /// The term in which this node last began to look after brokers and voters.
     begun_term: Cell<u64>,
     sessions: RefCell<Sessions>,
@@ -42,12 +41,12 @@ pub(super) struct Brokers<R: Runtime> {
     demotions_due: Notify,
 }
 
-impl<R: Runtime> Brokers<R> {
+impl Brokers {
     pub(super) fn new(
-        node: &Rc<Node<R>>,
-        contacts: &Rc<Contacts<R>>,
+        node: &Rc<Node>,
+        contacts: &Rc<Contacts>,
         commands: &Rc<CommandQueue>,
-        quorum: &Rc<Quorum<R>>,
+        quorum: &Rc<Quorum>,
         session: Duration,
     ) -> Rc<Self> {
         Rc::new(Self {

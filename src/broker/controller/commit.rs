@@ -61,7 +61,7 @@ struct Evaluated {
 
 impl Evaluated {
     /// Adds the records of one command. There may be one for each topic.
-    async fn add(&mut self, records: Vec<MetadataRecord>, runtime: &impl Runtime) {
+    async fn add(&mut self, records: Vec<MetadataRecord>, runtime: &Runtime) {
         self.lost.add(&self.image, &records);
         for record in &records {
             self.encoded.extend_from_slice(&encode_records([record]));
@@ -83,14 +83,14 @@ struct Proposal {
 }
 
 /// Takes commands from the queue, and makes their records.
-pub(super) struct Committer<R: Runtime> {
-    node: Rc<Node<R>>,
+pub(super) struct Committer {
+    node: Rc<Node>,
     commands: Rc<CommandQueue>,
     publisher: Rc<Publisher>,
-    snapshots: Rc<Snapshots<R>>,
-    quorum: Rc<Quorum<R>>,
-    brokers: Rc<Brokers<R>>,
-    comparison: Rc<LogComparison<R>>,
+    snapshots: Rc<Snapshots>,
+    quorum: Rc<Quorum>,
+    brokers: Rc<Brokers>,
+    comparison: Rc<LogComparison>,
     /// Threads for commands that can take seconds.
     long_helpers: Blocking,
     first_users: FirstUsers,
@@ -100,16 +100,16 @@ pub(super) struct Committer<R: Runtime> {
     claims: Rc<SharedClaims>,
 }
 
-impl<R: Runtime> Committer<R> {
+impl Committer {
     #[expect(clippy::too_many_arguments, reason = "one for each part that it uses")]
     pub(super) fn new(
-        node: &Rc<Node<R>>,
+        node: &Rc<Node>,
         commands: &Rc<CommandQueue>,
         publisher: &Rc<Publisher>,
-        snapshots: &Rc<Snapshots<R>>,
-        quorum: &Rc<Quorum<R>>,
-        brokers: &Rc<Brokers<R>>,
-        comparison: &Rc<LogComparison<R>>,
+        snapshots: &Rc<Snapshots>,
+        quorum: &Rc<Quorum>,
+        brokers: &Rc<Brokers>,
+        comparison: &Rc<LogComparison>,
         long_helpers: Blocking,
         first_users: FirstUsers,
     ) -> Rc<Self> {

@@ -13,7 +13,6 @@ use coreline_cluster::controller::node_messages::{self, NodeRequest, NodeRespons
 use coreline_cluster::controller::voters::Voter;
 use coreline_config::Endpoint;
 use coreline_formats::protocol::node_call::{NodeCallRequest, NodeCallResponse};
-use coreline_io::Runtime;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -39,9 +38,9 @@ pub(super) enum Leader {
 }
 
 /// What this node knows of where the other controllers are, and its connections to them.
-pub(super) struct Contacts<R: Runtime> {
-    node: Rc<Node<R>>,
-    lines: Lines<R>,
+pub(super) struct Contacts {
+    node: Rc<Node>,
+    lines: Lines,
     /// Addresses of voters that they or others have told, see [`Self::learn`].
     learned: RefCell<BTreeMap<u64, Voter>>,
     /// Voters that answer where they say, and not at the address in the settings, see [`Self::look_for`].
@@ -50,8 +49,8 @@ pub(super) struct Contacts<R: Runtime> {
     refusals: RefCell<BTreeSet<String>>,
 }
 
-impl<R: Runtime> Contacts<R> {
-    pub(super) fn new(node: &Rc<Node<R>>, helpers: ControllerHelpers) -> Rc<Self> {
+impl Contacts {
+    pub(super) fn new(node: &Rc<Node>, helpers: ControllerHelpers) -> Rc<Self> {
         Rc::new(Self {
             node: Rc::clone(node),
             lines: Lines::new(&node.runtime, helpers, &node.config),

@@ -9,7 +9,7 @@ use coreline_cluster::controller::credential_encryption::{Census, dissenters};
 use coreline_cluster::controller::format::{FIRST_USERS, METADATA_DIRECTORY};
 use coreline_cluster::controller::raft_node::RaftNode;
 use coreline_cluster::protections::Encryption;
-use coreline_io::{IoErrorKind, Runtime};
+use coreline_io::IoErrorKind;
 use coreline_security::keyring::KeyId;
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 const RETRY: Duration = Duration::from_secs(5);
 
 /// Runs on each node, and never returns.
-pub(super) async fn keep<R: Runtime>(node: &Node<R>, submitter: &Submitter<R>, snapshots: &Snapshots<R>) {
+pub(super) async fn keep(node: &Node, submitter: &Submitter, snapshots: &Snapshots) {
     let (me, keys) = (node.node_id(), node.config.credential_keys.ids());
     // The state at the last snapshot. A process cannot know whether the one before it has written that, so each begins anew.
     let mut purged = None;
@@ -65,7 +65,7 @@ pub(super) async fn keep<R: Runtime>(node: &Node<R>, submitter: &Submitter<R>, s
 }
 
 /// Replaces the metadata log, which has the credentials as they were, with a snapshot.
-async fn purge<R: Runtime>(node: &Node<R>, snapshots: &Snapshots<R>, key: KeyId, census: Census) {
+async fn purge(node: &Node, snapshots: &Snapshots, key: KeyId, census: Census) {
     snapshots.ask_for_one();
     snapshots.settled().await;
     // The first entry of a cluster has its first users, so this node has them by now.

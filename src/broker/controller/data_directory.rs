@@ -11,8 +11,8 @@ use std::path::PathBuf;
 use uuid::Uuid;
 
 /// The metadata directory of this node.
-pub(crate) struct DataDirectory<R: Runtime> {
-    runtime: R,
+pub(crate) struct DataDirectory {
+    runtime: Runtime,
     path: PathBuf,
     /// Nil if it has none, as only the directories of single nodes may.
     id: Cell<Uuid>,
@@ -24,8 +24,8 @@ fn id_in(properties: &MetaProperties) -> Uuid {
     properties.directory_id.as_deref().and_then(parse_directory_id).unwrap_or_default()
 }
 
-impl<R: Runtime> DataDirectory<R> {
-    pub(super) fn new(runtime: R, path: PathBuf, properties: Option<MetaProperties>) -> Self {
+impl DataDirectory {
+    pub(super) fn new(runtime: Runtime, path: PathBuf, properties: Option<MetaProperties>) -> Self {
         let id = Cell::new(properties.as_ref().map(id_in).unwrap_or_default());
         Self { runtime, path, id, properties: RefCell::new(properties) }
     }

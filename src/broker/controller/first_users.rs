@@ -29,8 +29,8 @@ impl FirstUsers {
     }
 
     /// Reads the file. Removes it if the metadata of this node make it useless.
-    pub(super) async fn read<R: Runtime>(
-        runtime: &R,
+    pub(super) async fn read(
+        runtime: &Runtime,
         directory: &Path,
         known: Option<&ClusterImage>,
     ) -> Result<Self, ControllerError> {

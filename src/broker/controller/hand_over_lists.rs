@@ -10,7 +10,6 @@ use coreline_cluster::controller::node_messages::{NodeRequest, NodeResponse};
 use coreline_cluster::controller::raft_node::RaftNode;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, PartitionId};
-use coreline_io::Runtime;
 use coreline_shards::ShardId;
 use futures_util::future::{Either, join_all, select};
 use std::pin::pin;
@@ -22,7 +21,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 /// The pause after it has given none.
 const RETRY: Duration = Duration::from_millis(100);
 
-impl<R: Runtime> Controller<R> {
+impl Controller {
     /// Notes for which list a broker is ready, and returns the current one as soon as it is another, or after a while. Returns
     /// `None` unless this node is the active controller.
     pub(super) async fn next_hand_overs(&self, broker: BrokerId, ready: Version, late: Late) -> Option<List> {

@@ -148,9 +148,9 @@ impl ControllerHandle {
     ///
     /// # Errors
     /// As [`call_quorum`](Self::call_quorum), and `REQUEST_TIMED_OUT` when there is no answer by then.
-    pub(crate) async fn call_quorum_within<R: Runtime>(
+    pub(crate) async fn call_quorum_within(
         &self,
-        runtime: &R,
+        runtime: &Runtime,
         call: QuorumCall,
         within: Duration,
     ) -> QuorumAnswer {
@@ -164,7 +164,7 @@ impl ControllerHandle {
     }
 
     /// Returns true if the active controller confirms in time that no metadata is newer than `index`.
-    pub async fn is_newest<R: Runtime>(&self, runtime: &R, index: u64) -> bool {
+    pub async fn is_newest(&self, runtime: &Runtime, index: u64) -> bool {
         let quorum = self.call_quorum_within(runtime, QuorumCall::Describe, CONFIRMED_WITHIN).await;
         quorum.is_ok_and(|quorum| quorum.committed <= index)
     }
@@ -213,9 +213,9 @@ impl ControllerHandle {
     /// # Errors
     /// As [`submit`](Self::submit), and `REQUEST_TIMED_OUT` when the change is not complete by then. It may complete
     /// later, as in Kafka.
-    pub(crate) async fn submit_within<R: Runtime>(
+    pub(crate) async fn submit_within(
         &self,
-        runtime: &R,
+        runtime: &Runtime,
         command: Command,
         timeout_ms: i32,
     ) -> Result<Outcome, CommandError> {
@@ -240,7 +240,7 @@ impl ControllerHandle {
     /// # Errors
     /// `REQUEST_TIMED_OUT` when no active controller has answered within `timeout_ms`, `NOT_CONTROLLER` when the node
     /// stops.
-    pub async fn catch_up<R: Runtime>(&self, runtime: &R, timeout_ms: i32) -> Result<(), CommandError> {
+    pub async fn catch_up(&self, runtime: &Runtime, timeout_ms: i32) -> Result<(), CommandError> {
         // A command returns once this node has the metadata that it was checked against, even if it changes nothing.
         let nothing = Command::AlterConfigs { changes: Vec::new(), validate_only: true };
         match self.submit_within(runtime, nothing, timeout_ms).await {
@@ -315,7 +315,6 @@ fn is_single(command: &Command) -> bool {
 mod tests {
     use super::*;
     use coreline_cluster::controller::node_messages::QuorumState;
-    use coreline_io::Clock as _;
     use coreline_io::sim::{SimOptions, SimWorld};
 
     #[test]

@@ -5,14 +5,13 @@ use super::{Controller, ControllerHandle, dynamic_stores};
 use crate::cores::messages::BrokerMesh;
 use coreline_cluster::controller::node_messages::QuorumCall;
 use coreline_cluster::controller::{ClusterImage, CommandError};
-use coreline_io::Runtime;
 use coreline_shards::Mesh;
 use futures_util::future::{LocalBoxFuture, select};
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
-impl<R: Runtime> Controller<R> {
+impl Controller {
     /// Returns the image with which all shards must open their logs. Later ones follow after
     /// [`publish_to`](Self::publish_to).
     pub(crate) fn hold_images(&self) -> Arc<ClusterImage> {

@@ -5,20 +5,19 @@ use super::node::Node;
 use super::published_images::Publisher;
 use crate::fatal::ExitReason;
 use coreline_cluster::controller::metadata_lag::MetadataLag;
-use coreline_io::Runtime;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// Knows when this node last had all metadata of the active controller.
-pub(super) struct Lag<R: Runtime> {
-    node: Rc<Node<R>>,
+pub(super) struct Lag {
+    node: Rc<Node>,
     publisher: Rc<Publisher>,
     lag: RefCell<MetadataLag>,
 }
 
-impl<R: Runtime> Lag<R> {
-    pub(super) fn new(node: &Rc<Node<R>>, publisher: &Rc<Publisher>) -> Rc<Self> {
+impl Lag {
+    pub(super) fn new(node: &Rc<Node>, publisher: &Rc<Publisher>) -> Rc<Self> {
         Rc::new(Self {
             node: Rc::clone(node),
             publisher: Rc::clone(publisher),

@@ -4,7 +4,6 @@ use super::node::Node;
 use super::submit::Submitter;
 use coreline_cluster::controller::required_levels::{self, Blocker, RELEASE};
 use coreline_cluster::controller::{ClusterImage, Command, Outcome};
-use coreline_io::Runtime;
 use futures_util::future::select;
 use std::pin::pin;
 use std::time::Duration;
@@ -17,7 +16,7 @@ const SILENT_FOR: Duration = Duration::from_secs(3);
 const REMINDER: Duration = Duration::from_secs(30);
 
 /// Runs on each node, and never returns: a single node needs another level when it gets a controller listener.
-pub(super) async fn keep<R: Runtime>(node: &Node<R>, submitter: &Submitter<R>) {
+pub(super) async fn keep(node: &Node, submitter: &Submitter) {
     loop {
         // A node that joins has no metadata yet.
         if node.image().cluster_id.is_empty() || required_levels::are_reached(&node.image()) {
@@ -29,7 +28,7 @@ pub(super) async fn keep<R: Runtime>(node: &Node<R>, submitter: &Submitter<R>) {
 }
 
 /// Returns when the cluster has the levels.
-async fn raise<R: Runtime>(node: &Node<R>, submitter: &Submitter<R>) {
+async fn raise(node: &Node, submitter: &Submitter) {
     let mut remind_at = node.now() + SILENT_FOR;
     while !required_levels::are_reached(&node.image()) {
         let blockers = blockers(node, &node.image());
@@ -54,7 +53,7 @@ async fn raise<R: Runtime>(node: &Node<R>, submitter: &Submitter<R>) {
     }
 }
 
-fn blockers<R: Runtime>(node: &Node<R>, image: &ClusterImage) -> Vec<Blocker> {
+fn blockers(node: &Node, image: &ClusterImage) -> Vec<Blocker> {
     let mut blockers = required_levels::blockers(image);
     // A node without a controller listener is its only voter, and does not tell its levels.
     if node.config.quorum.is_alone() {
@@ -63,7 +62,7 @@ fn blockers<R: Runtime>(node: &Node<R>, image: &ClusterImage) -> Vec<Blocker> {
     blockers
 }
 
-async fn request<R: Runtime>(node: &Node<R>, submitter: &Submitter<R>) -> Result<(), String> {
+async fn request(node: &Node, submitter: &Submitter) -> Result<(), String> {
     let updates = required_levels::updates(&node.image());
     let levels = Vec::from_iter(updates.iter().map(|update| format!("{}={}", update.name, update.level))).join(", ");
     let command = Command::UpdateFeatures { controller: node.node_id(), updates, validate_only: false };
@@ -79,7 +78,7 @@ async fn request<R: Runtime>(node: &Node<R>, submitter: &Submitter<R>) -> Result
 }
 
 /// Waits until this node's metadata have the levels.
-pub(super) async fn reached<R: Runtime>(node: &Node<R>) {
+pub(super) async fn reached(node: &Node) {
     while !required_levels::are_reached(&node.image()) {
         node.replica().changed().await;
     }

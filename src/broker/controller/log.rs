@@ -57,8 +57,8 @@ const _: () = assert!(FILL_STEP.is_multiple_of(BLOCK as u64) && FILL_STEP > RESE
 const _: () = assert!(RESERVE - RESERVE_USED_MAX > 2 * FILL_STEP + RESERVE_MIN, "there is room for a snapshot");
 
 /// The files of the metadata, as a start has found them.
-pub(super) struct Opened<R: Runtime> {
-    pub(super) log: MetadataLog<R>,
+pub(super) struct Opened {
+    pub(super) log: MetadataLog,
     pub(super) durable: Durable,
     /// The image of the snapshot, if there was a reason to build it already: it may have 100,000 partitions.
     pub(super) image: Option<ClusterImage>,
@@ -86,11 +86,11 @@ impl Compacted {
 /// The metadata log on the disk. One group is written at a time.
 ///
 /// Invariant: `end ≤ filled`, both multiples of [`BLOCK`].
-pub(super) struct MetadataLog<R: Runtime> {
-    runtime: R,
+pub(super) struct MetadataLog {
+    runtime: Runtime,
     directory: PathBuf,
     path: PathBuf,
-    file: R::File,
+    file: File,
     /// The position of the next group.
     end: u64,
     /// The length of the file.
@@ -105,11 +105,11 @@ pub(super) struct MetadataLog<R: Runtime> {
     is_full: bool,
 }
 
-impl<R: Runtime> MetadataLog<R> {
+impl MetadataLog {
     /// Reads the files; creates them for a new node. The directory of a member of a cluster has a log since it was
     /// formatted: without one, the node has forgotten its vote.
     pub(super) async fn load(
-        runtime: &R,
+        runtime: &Runtime,
         config: &BrokerConfig,
         is_member: bool,
     ) -> Result<(Self, Durable), ControllerError> {
@@ -387,7 +387,7 @@ impl<R: Runtime> MetadataLog<R> {
 /// Writes the last group again, the same bytes at the same place, and flushes. The flush of the last group may have failed
 /// and ended the process. The group can then be read, but a later flush would not make it durable. All groups before it
 /// were flushed.
-async fn write_last_again<F: File>(file: &F, bytes: &Bytes, found: &Replayed) -> IoResult<()> {
+async fn write_last_again(file: &File, bytes: &Bytes, found: &Replayed) -> IoResult<()> {
     let end = usize::try_from(found.end).expect("it was read").min(bytes.len());
     let group = bytes.slice(usize::try_from(found.last).expect("it was read")..end);
     if group.is_empty() {
@@ -449,7 +449,7 @@ pub(super) fn cluster_id(image: &ClusterImage, durable: &Durable) -> String {
 
 /// Reads the snapshot; `None` if there is none. If it is damaged, unreadable or missing, its copy takes its place,
 /// provided that the log which continues the copy is there.
-async fn read_snapshot<R: Runtime>(runtime: &R, directory: &Path) -> Result<Option<SnapshotFile>, ControllerError> {
+async fn read_snapshot(runtime: &Runtime, directory: &Path) -> Result<Option<SnapshotFile>, ControllerError> {
     let path = directory.join(SNAPSHOT);
     let problem = match runtime.read_file(&path).await {
         Ok(bytes) => match decode_snapshot(bytes.into()) {
@@ -482,8 +482,8 @@ async fn read_snapshot<R: Runtime>(runtime: &R, directory: &Path) -> Result<Opti
 
 /// Reads the copy of the snapshot. `None` if there is none, if it is damaged or unreadable, or if it is older than the
 /// log.
-async fn read_snapshot_copy<R: Runtime>(
-    runtime: &R,
+async fn read_snapshot_copy(
+    runtime: &Runtime,
     directory: &Path,
 ) -> Result<Option<(SnapshotFile, Bytes)>, ControllerError> {
     let bytes = match runtime.read_file(&directory.join(SNAPSHOT_COPY)).await {
@@ -498,7 +498,7 @@ async fn read_snapshot_copy<R: Runtime>(
 }
 
 /// Returns the names of the files in the directory of the metadata log.
-pub(super) async fn metadata_files<R: Runtime>(runtime: &R, data_dir: &Path) -> IoResult<Vec<String>> {
+pub(super) async fn metadata_files(runtime: &Runtime, data_dir: &Path) -> IoResult<Vec<String>> {
     match runtime.list_dir(&data_dir.join(METADATA_DIRECTORY)).await {
         Ok(entries) => Ok(entries.into_iter().map(|entry| entry.name).collect()),
         Err(e) if e.kind == IoErrorKind::NotFound => Ok(Vec::new()),
@@ -510,7 +510,7 @@ fn log_path(directory: &Path, snapshot: u64) -> PathBuf {
     directory.join(log_name(snapshot))
 }
 
-async fn other_logs<R: Runtime>(runtime: &R, directory: &Path, current: &Path) -> Result<Vec<PathBuf>, IoError> {
+async fn other_logs(runtime: &Runtime, directory: &Path, current: &Path) -> Result<Vec<PathBuf>, IoError> {
     let entries = runtime.list_dir(directory).await?;
     let logs = entries.iter().filter(|e| is_log_name(&e.name)).map(|e| directory.join(&e.name));
     Ok(logs.filter(|path| path != current).collect())

@@ -10,7 +10,6 @@ use coreline_cluster::controller::partition_names::in_words;
 use coreline_cluster::controller::raft_node::RaftNode;
 use coreline_cluster::controller::{ClusterImage, Command};
 use coreline_formats::ids::PartitionId;
-use coreline_io::Runtime;
 use std::cell::{Ref, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
@@ -21,18 +20,18 @@ const STEP: usize = 5_000;
 const ROUND: Duration = Duration::from_millis(500);
 
 /// The reports of the logs of partitions that wait for a leader.
-pub(super) struct LogComparison<R: Runtime> {
-    node: Rc<Node<R>>,
+pub(super) struct LogComparison {
+    node: Rc<Node>,
     commands: Rc<CommandQueue>,
-    brokers: Rc<Brokers<R>>,
+    brokers: Rc<Brokers>,
     reports: RefCell<LogReports>,
 }
 
-impl<R: Runtime> LogComparison<R> {
+impl LogComparison {
     pub(super) fn new(
-        node: &Rc<Node<R>>,
+        node: &Rc<Node>,
         commands: &Rc<CommandQueue>,
-        brokers: &Rc<Brokers<R>>,
+        brokers: &Rc<Brokers>,
         session: Duration,
     ) -> Rc<Self> {
         Rc::new(Self {

@@ -128,10 +128,10 @@ impl LogWriter {
 
     /// Carries out the jobs until [`end`](Self::end). A failed write ends the process: whether the metadata on the disk
     /// is durable is in doubt.
-    pub(super) async fn run<R: Runtime>(
+    pub(super) async fn run(
         &self,
-        runtime: &R,
-        mut log: MetadataLog<R>,
+        runtime: &Runtime,
+        mut log: MetadataLog,
         fatal: &FatalHandler,
         on_persisted: impl Fn(u64),
     ) {
@@ -190,7 +190,7 @@ impl LogWriter {
 
     /// Writes and flushes a group. On a full disk it waits for room: until then this node does not confirm the entries
     /// to the leader, and others go on without it. Returns false if the node stops meanwhile.
-    async fn write<R: Runtime>(&self, runtime: &R, log: &mut MetadataLog<R>, persist: &Persist) -> IoResult<bool> {
+    async fn write(&self, runtime: &Runtime, log: &mut MetadataLog, persist: &Persist) -> IoResult<bool> {
         loop {
             match self.timed(runtime, log.append(persist)).await {
                 Err(error) if error.kind == IoErrorKind::StorageFull => {
@@ -212,7 +212,7 @@ impl LogWriter {
         }
     }
 
-    async fn timed<R: Runtime, T>(&self, runtime: &R, operation: impl Future<Output = T>) -> T {
+    async fn timed<T>(&self, runtime: &Runtime, operation: impl Future<Output = T>) -> T {
         let _timed = self.times.begin(|| runtime.now().since_start());
         operation.await
     }

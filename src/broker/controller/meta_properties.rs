@@ -19,8 +19,8 @@ const NAME: &str = "meta.properties";
 /// # Errors
 /// The directory is one of Apache Kafka, of another node or of a newer version, or an import into it has not finished;
 /// or the file is damaged.
-pub(super) async fn check_directory<R: Runtime>(
-    runtime: &R,
+pub(super) async fn check_directory(
+    runtime: &Runtime,
     config: &BrokerConfig,
 ) -> Result<Option<MetaProperties>, ControllerError> {
     let path = config.data_dir.join(NAME);
@@ -80,12 +80,12 @@ pub(super) fn check_cluster(
     Ok(())
 }
 
-pub(super) async fn write<R: Runtime>(runtime: &R, data_dir: &Path, properties: &MetaProperties) -> IoResult<()> {
+pub(super) async fn write(runtime: &Runtime, data_dir: &Path, properties: &MetaProperties) -> IoResult<()> {
     runtime.write_file_atomic(&data_dir.join(NAME), properties.encode().as_bytes()).await
 }
 
 /// Gives the file of an earlier release its checksum, unless the disk is full.
-pub(super) async fn add_checksum<R: Runtime>(runtime: &R, data_dir: &Path, found: &MetaProperties) -> IoResult<()> {
+pub(super) async fn add_checksum(runtime: &Runtime, data_dir: &Path, found: &MetaProperties) -> IoResult<()> {
     if checksum_in_comment(&runtime.read_file(&data_dir.join(NAME)).await?).is_some() {
         return Ok(());
     }
@@ -96,14 +96,14 @@ pub(super) async fn add_checksum<R: Runtime>(runtime: &R, data_dir: &Path, found
 }
 
 /// Returns the id of the data directory, or `None` if the file does not tell it.
-pub(crate) async fn directory_id<R: Runtime>(runtime: &R, config: &BrokerConfig) -> Option<Uuid> {
+pub(crate) async fn directory_id(runtime: &Runtime, config: &BrokerConfig) -> Option<Uuid> {
     let file = runtime.read_file(&config.data_dir.join(NAME)).await.ok()?;
     let id = MetaProperties::parse(&file).ok()?.directory_id?;
     parse_directory_id(&id)
 }
 
 /// Returns true if the data directory has journals. A broker creates them after its first registration.
-pub(super) async fn has_journals<R: Runtime>(runtime: &R, data_dir: &Path) -> IoResult<bool> {
+pub(super) async fn has_journals(runtime: &Runtime, data_dir: &Path) -> IoResult<bool> {
     match runtime.list_dir(&data_dir.join("journal")).await {
         Ok(entries) => Ok(entries.iter().any(|entry| entry.name.starts_with("shard-"))),
         Err(e) if e.kind == IoErrorKind::NotFound => Ok(false),

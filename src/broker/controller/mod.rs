@@ -87,8 +87,7 @@ mod unanswered_commands;
 pub(crate) use apply_image::role_of;
 pub(crate) use apply_image::{apply_image, apply_settings, is_for_same_process, partition_spec};
 pub(crate) use error::ControllerError;
-pub(crate) use handle::CONTROLLER_SHARD;
-pub(crate) use handle::ControllerHandle;
+pub(crate) use handle::{CONTROLLER_SHARD, ControllerHandle};
 pub(crate) use helper_threads::ControllerHelpers;
 pub(crate) use status::QuorumStatus;
 
@@ -124,28 +123,28 @@ const LOG_BYTES_MAX: u64 = 8 << 20;
 const CLOSES_WITHIN: Duration = Duration::from_millis(1200);
 
 /// The metadata of this node, on shard 0.
-pub(crate) struct Controller<R: Runtime> {
+pub(crate) struct Controller {
     /// The files, until the start.
-    opened: RefCell<Option<Opened<R>>>,
-    node: Rc<Node<R>>,
+    opened: RefCell<Option<Opened>>,
+    node: Rc<Node>,
     commands: Rc<CommandQueue>,
     publisher: Rc<Publisher>,
-    contacts: Rc<Contacts<R>>,
-    lag: Rc<Lag<R>>,
-    snapshots: Rc<Snapshots<R>>,
-    fetcher: Rc<MetadataFetcher<R>>,
-    quorum: Rc<Quorum<R>>,
-    brokers: Rc<Brokers<R>>,
-    comparison: Rc<LogComparison<R>>,
-    committer: Rc<Committer<R>>,
-    submitter: Rc<Submitter<R>>,
-    broker: Rc<OwnBroker<R>>,
-    stalls: Rc<StallWatch<R>>,
+    contacts: Rc<Contacts>,
+    lag: Rc<Lag>,
+    snapshots: Rc<Snapshots>,
+    fetcher: Rc<MetadataFetcher>,
+    quorum: Rc<Quorum>,
+    brokers: Rc<Brokers>,
+    comparison: Rc<LogComparison>,
+    committer: Rc<Committer>,
+    submitter: Rc<Submitter>,
+    broker: Rc<OwnBroker>,
+    stalls: Rc<StallWatch>,
     /// The background work of a node that is no broker, and so has no shards.
     pub(crate) jobs: Jobs,
 }
 
-impl<R: Runtime> std::fmt::Debug for Controller<R> {
+impl std::fmt::Debug for Controller {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Controller")
             .field("id", &self.node.id)
@@ -154,23 +153,23 @@ impl<R: Runtime> std::fmt::Debug for Controller<R> {
     }
 }
 
-impl<R: Runtime> Controller<R> {
+impl Controller {
     /// Checks whether this version may use the data directory, without changing anything in it. [`Self::open`] checks
     /// it, too: call this before something else is written there.
     ///
     /// # Errors
     /// The directory belongs to another node or program, or to a newer version; or its `meta.properties` is damaged.
-    pub(crate) async fn check_directory(runtime: &R, config: &BrokerConfig) -> Result<(), ControllerError> {
+    pub(crate) async fn check_directory(runtime: &Runtime, config: &BrokerConfig) -> Result<(), ControllerError> {
         meta_properties::check_directory(runtime, config).await.map(drop)
     }
 
     /// Returns this node as a broker.
-    pub(crate) const fn broker(&self) -> &Rc<OwnBroker<R>> {
+    pub(crate) const fn broker(&self) -> &Rc<OwnBroker> {
         &self.broker
     }
 
     /// Returns the metadata directory.
-    pub(crate) fn directory(&self) -> &DataDirectory<R> {
+    pub(crate) fn directory(&self) -> &DataDirectory {
         &self.node.directory
     }
 

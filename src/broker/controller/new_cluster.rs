@@ -40,12 +40,12 @@ const REMINDER: Duration = Duration::from_secs(10);
 
 /// Gives an unused directory of a listed voter a number in Raft that no other disk has had. Returns its metadata log. After
 /// a crash, the next start does it again.
-pub(super) async fn become_new_voter<R: Runtime>(
-    runtime: &R,
+pub(super) async fn become_new_voter(
+    runtime: &Runtime,
     config: &BrokerConfig,
     properties: &mut MetaProperties,
     listed: &ListedVoters,
-) -> Result<(MetadataLog<R>, Durable), ControllerError> {
+) -> Result<(MetadataLog, Durable), ControllerError> {
     let id = voter_id(Uuid::from_u64_pair(runtime.next_u64(), runtime.next_u64()));
     properties.voter_id = Some(id);
     meta_properties::write(runtime, &config.data_dir, properties).await?;
@@ -65,11 +65,11 @@ pub(super) async fn become_new_voter<R: Runtime>(
 
 /// Replaces the snapshot of an unused directory, which lists the first voters. Without another one, the directory is left
 /// as that of a node that joins. Returns the metadata log.
-async fn replace_list<R: Runtime>(
-    runtime: &R,
+async fn replace_list(
+    runtime: &Runtime,
     config: &BrokerConfig,
     with: Option<&SnapshotFile>,
-) -> Result<(MetadataLog<R>, Durable), ControllerError> {
+) -> Result<(MetadataLog, Durable), ControllerError> {
     let directory = config.data_dir.join(METADATA_DIRECTORY);
     let (snapshot, copy) = (directory.join("snapshot"), directory.join("snapshot-copy"));
     match runtime.remove_file(&copy).await {
@@ -87,10 +87,10 @@ async fn replace_list<R: Runtime>(
     MetadataLog::load(runtime, config, true).await
 }
 
-impl<R: Runtime> Controller<R> {
+impl Controller {
     /// Writes the first snapshot once all other first voters have answered, and returns true. Returns false if there is
     /// a cluster already, or if another node begins it.
-    pub(super) async fn form(&self, opened: &mut Opened<R>) -> Result<bool, ControllerError> {
+    pub(super) async fn form(&self, opened: &mut Opened) -> Result<bool, ControllerError> {
         let listed = self.node.directory.look(|found| ListedVoters::of_unused(&opened.durable, found)).flatten();
         if let Some(listed) = listed.filter(|listed| listed.voters.len() > 1) {
             return self.form_listed(opened, &listed).await;
@@ -109,7 +109,7 @@ impl<R: Runtime> Controller<R> {
     }
 
     /// Does the same on the first of the nodes in `--initial-controllers`.
-    async fn form_listed(&self, opened: &mut Opened<R>, listed: &ListedVoters) -> Result<bool, ControllerError> {
+    async fn form_listed(&self, opened: &mut Opened, listed: &ListedVoters) -> Result<bool, ControllerError> {
         let named = |voter: &Voter| {
             let address = Endpoint { host: voter.host.clone(), port: voter.port };
             NamedController { node: voter.node.0, address }

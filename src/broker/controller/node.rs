@@ -30,13 +30,13 @@ pub(super) const FULL_DISK_RETRY: Duration = Duration::from_secs(10);
 pub(super) const FETCH_WAIT: Duration = Duration::from_millis(500);
 
 /// This node, on shard 0.
-pub(super) struct Node<R: Runtime> {
-    pub(super) runtime: R,
+pub(super) struct Node {
+    pub(super) runtime: Runtime,
     pub(super) config: Arc<BrokerConfig>,
     pub(super) fatal: FatalHandler,
     /// This node's number in Raft.
     pub(super) id: u64,
-    pub(super) directory: DataDirectory<R>,
+    pub(super) directory: DataDirectory,
     /// Present from the start on.
     replica: OnceCell<Rc<Replica>>,
     /// Where other nodes reach this one, if it has a controller listener.
@@ -47,9 +47,9 @@ pub(super) struct Node<R: Runtime> {
     stopped: Cell<bool>,
 }
 
-impl<R: Runtime> Node<R> {
+impl Node {
     pub(super) fn new(
-        runtime: R,
+        runtime: Runtime,
         config: Arc<BrokerConfig>,
         fatal: FatalHandler,
         properties: Option<MetaProperties>,

@@ -15,20 +15,20 @@ use std::rc::Rc;
 const LARGE: usize = 2 << 20;
 
 /// See the [module](self).
-pub(super) struct Lines<R: Runtime> {
-    raft: Rc<Peers<R>>,
+pub(super) struct Lines {
+    raft: Rc<Peers>,
     /// What may take long: snapshots, changes of the voters.
-    slow: Rc<Peers<R>>,
-    fetches: Rc<Peers<R>>,
-    commands: Rc<Peers<R>>,
-    heartbeats: Rc<Peers<R>>,
-    stalls: Rc<Peers<R>>,
-    hand_overs: Rc<Peers<R>>,
-    pub(super) questions: Rc<Peers<R>>,
+    slow: Rc<Peers>,
+    fetches: Rc<Peers>,
+    commands: Rc<Peers>,
+    heartbeats: Rc<Peers>,
+    stalls: Rc<Peers>,
+    hand_overs: Rc<Peers>,
+    pub(super) questions: Rc<Peers>,
 }
 
-impl<R: Runtime> Lines<R> {
-    pub(super) fn new(runtime: &R, helpers: ControllerHelpers, config: &BrokerConfig) -> Self {
+impl Lines {
+    pub(super) fn new(runtime: &Runtime, helpers: ControllerHelpers, config: &BrokerConfig) -> Self {
         let ControllerHelpers { lookups, workers, .. } = helpers;
         let security = Outgoing::new(config.to_controllers.clone(), workers);
         let line = || {
@@ -40,7 +40,7 @@ impl<R: Runtime> Lines<R> {
     }
 
     /// Returns the connections for a request with attachments of this size.
-    pub(super) fn of(&self, request: &NodeRequest, attached: usize) -> &Peers<R> {
+    pub(super) fn of(&self, request: &NodeRequest, attached: usize) -> &Peers {
         match request {
             NodeRequest::Raft { .. } if attached < LARGE => &self.raft,
             NodeRequest::Raft { .. } | NodeRequest::ChangeVoters { .. } => &self.slow,

@@ -15,7 +15,6 @@ use coreline_cluster::controller::raft_wire::decode_message;
 use coreline_cluster::controller::voters::Voter;
 use coreline_config::Endpoint;
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Runtime;
 use coreline_pacing::backoff::Backoff;
 use futures_util::stream::{self, StreamExt};
 use std::pin::pin;
@@ -51,14 +50,14 @@ enum Fetched {
 }
 
 /// Fetches metadata from the leader.
-pub(super) struct MetadataFetcher<R: Runtime> {
-    node: Rc<Node<R>>,
-    contacts: Rc<Contacts<R>>,
-    lag: Rc<Lag<R>>,
+pub(super) struct MetadataFetcher {
+    node: Rc<Node>,
+    contacts: Rc<Contacts>,
+    lag: Rc<Lag>,
 }
 
-impl<R: Runtime> MetadataFetcher<R> {
-    pub(super) fn new(node: &Rc<Node<R>>, contacts: &Rc<Contacts<R>>, lag: &Rc<Lag<R>>) -> Rc<Self> {
+impl MetadataFetcher {
+    pub(super) fn new(node: &Rc<Node>, contacts: &Rc<Contacts>, lag: &Rc<Lag>) -> Rc<Self> {
         Rc::new(Self { node: Rc::clone(node), contacts: Rc::clone(contacts), lag: Rc::clone(lag) })
     }
 

@@ -42,13 +42,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-impl<R: Runtime> Controller<R> {
+impl Controller {
     /// Reads the metadata of this node. [`start`](Self::start) begins to use it.
     ///
     /// # Errors
     /// An error of the disk, damaged files, files of another node, or a directory that must be formatted first.
     pub(crate) async fn open(
-        runtime: R,
+        runtime: Runtime,
         config: Arc<BrokerConfig>,
         fatal: FatalHandler,
         helpers: ControllerHelpers,
@@ -57,7 +57,7 @@ impl<R: Runtime> Controller<R> {
     }
 
     pub(super) async fn open_with(
-        runtime: R,
+        runtime: Runtime,
         config: Arc<BrokerConfig>,
         fatal: FatalHandler,
         helpers: ControllerHelpers,
@@ -190,7 +190,7 @@ impl<R: Runtime> Controller<R> {
         self.node.spawn(group, name, async move { task(&this).await });
     }
 
-    fn spawn_tasks(self: &Rc<Self>, log: MetadataLog<R>) {
+    fn spawn_tasks(self: &Rc<Self>, log: MetadataLog) {
         // The writer ends by itself: a stop waits for what it still has to write.
         let this = Rc::clone(self);
         drop(self.node.runtime.spawn(TaskGroup::Cluster, "metadata log", async move {

@@ -9,11 +9,10 @@ use coreline_cluster::controller::{Command, CommandError};
 use coreline_config::policy::Settings;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
-use coreline_io::Runtime;
 use raft::eraftpb::Message;
 use std::time::Duration;
 
-impl<R: Runtime> Controller<R> {
+impl Controller {
     /// Returns the answer in one piece.
     #[cfg(test)]
     pub(crate) async fn answer(&self, message: Bytes) -> Result<Bytes, String> {

@@ -19,28 +19,28 @@ use coreline_cluster::controller::raft_node::{Input, RaftNode, VoterProgress};
 use coreline_cluster::controller::raft_wire::decode_message;
 use coreline_cluster::controller::voters::Voter;
 use coreline_formats::ids::BrokerId;
-use coreline_io::{Blocking, Runtime};
+use coreline_io::Blocking;
 use std::cell::{Ref, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
 /// What this node knows of the voters and observers while it leads them.
-pub(super) struct Quorum<R: Runtime> {
-    node: Rc<Node<R>>,
-    contacts: Rc<Contacts<R>>,
+pub(super) struct Quorum {
+    node: Rc<Node>,
+    contacts: Rc<Contacts>,
     commands: Rc<CommandQueue>,
-    lag: Rc<Lag<R>>,
+    lag: Rc<Lag>,
     /// They encode the first snapshot for an observer.
     helpers: Blocking,
     followers: RefCell<Followers>,
 }
 
-impl<R: Runtime> Quorum<R> {
+impl Quorum {
     pub(super) fn new(
-        node: &Rc<Node<R>>,
-        contacts: &Rc<Contacts<R>>,
+        node: &Rc<Node>,
+        contacts: &Rc<Contacts>,
         commands: &Rc<CommandQueue>,
-        lag: &Rc<Lag<R>>,
+        lag: &Rc<Lag>,
         helpers: Blocking,
     ) -> Rc<Self> {
         Rc::new(Self {

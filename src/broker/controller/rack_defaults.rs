@@ -9,7 +9,6 @@ use super::submit::Submitter;
 use coreline_cluster::controller::{Command, CommandError, Outcome, RackSettings};
 use coreline_config::BrokerConfig;
 use coreline_config::racks::{LEADER_RACKS, MIN_RACKS};
-use coreline_io::Runtime;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -24,7 +23,7 @@ fn of_file(config: &BrokerConfig) -> impl Iterator<Item = (&'static str, String)
 }
 
 /// Runs on each node of a cluster, and never returns.
-pub(super) async fn keep<R: Runtime>(node: &Node<R>, submitter: &Submitter<R>, publisher: &Publisher) {
+pub(super) async fn keep(node: &Node, submitter: &Submitter, publisher: &Publisher) {
     let mut logged = BTreeSet::new();
     loop {
         let is_stored = |name| node.image().broker_configs.get(&None).is_some_and(|all| all.contains_key(name));
@@ -51,12 +50,7 @@ pub(super) async fn keep<R: Runtime>(node: &Node<R>, submitter: &Submitter<R>, p
 }
 
 /// Returns false if the cluster has a default already, or this node has no metadata yet.
-async fn store<R: Runtime>(
-    node: &Node<R>,
-    submitter: &Submitter<R>,
-    name: &str,
-    value: &str,
-) -> Result<bool, CommandError> {
+async fn store(node: &Node, submitter: &Submitter, name: &str, value: &str) -> Result<bool, CommandError> {
     if node.image().brokers.is_empty() {
         return Ok(false);
     }

@@ -23,7 +23,7 @@ use coreline_cluster::controller::{Command, CommandError, Member, NamedAddress, 
 use coreline_config::Endpoint;
 use coreline_formats::error_code::ErrorCode;
 use coreline_io::sync::Notify;
-use coreline_io::{IoErrorKind, IoResult, Monotonic, Runtime};
+use coreline_io::{IoErrorKind, IoResult, Monotonic};
 use coreline_store::remove_outdated_notes;
 use leadership_after_data_loss::Risk;
 use std::cell::{Cell, RefCell};
@@ -55,11 +55,11 @@ const fn is_passing(code: ErrorCode) -> bool {
 }
 
 /// This node as a broker, towards the active controller.
-pub(crate) struct OwnBroker<R: Runtime> {
-    node: Rc<Node<R>>,
+pub(crate) struct OwnBroker {
+    node: Rc<Node>,
     publisher: Rc<Publisher>,
-    snapshots: Rc<Snapshots<R>>,
-    submitter: Rc<Submitter<R>>,
+    snapshots: Rc<Snapshots>,
+    submitter: Rc<Submitter>,
     /// The directories that have journals, as far as they are online.
     log_dirs: RefCell<Vec<PathBuf>>,
     /// What the heartbeats tell about the disk.
@@ -71,12 +71,12 @@ pub(crate) struct OwnBroker<R: Runtime> {
     leaving: Notify,
 }
 
-impl<R: Runtime> OwnBroker<R> {
+impl OwnBroker {
     pub(super) fn new(
-        node: &Rc<Node<R>>,
+        node: &Rc<Node>,
         publisher: &Rc<Publisher>,
-        snapshots: &Rc<Snapshots<R>>,
-        submitter: &Rc<Submitter<R>>,
+        snapshots: &Rc<Snapshots>,
+        submitter: &Rc<Submitter>,
     ) -> Rc<Self> {
         Rc::new(Self {
             node: Rc::clone(node),

@@ -3,8 +3,8 @@
 
 use super::node::Node;
 use coreline_cluster::controller::{ClusterImage, MetadataRecord};
+use coreline_io::Blocking;
 use coreline_io::sync::Notify;
-use coreline_io::{Blocking, Runtime};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,8 +15,8 @@ const FOLLOWED_WITHIN: Duration = Duration::from_millis(50);
 const QUIET_TRIES: u32 = 10;
 
 /// Writes the snapshots, and knows up to where that is done.
-pub(super) struct Snapshots<R: Runtime> {
-    node: Rc<Node<R>>,
+pub(super) struct Snapshots {
+    node: Rc<Node>,
     helpers: Blocking,
     /// A log of this size is replaced by a snapshot.
     log_bytes_max: u64,
@@ -25,8 +25,8 @@ pub(super) struct Snapshots<R: Runtime> {
     settled_changed: Notify,
 }
 
-impl<R: Runtime> Snapshots<R> {
-    pub(super) fn new(node: &Rc<Node<R>>, helpers: Blocking, log_bytes_max: u64) -> Rc<Self> {
+impl Snapshots {
+    pub(super) fn new(node: &Rc<Node>, helpers: Blocking, log_bytes_max: u64) -> Rc<Self> {
         Rc::new(Self {
             node: Rc::clone(node),
             helpers,

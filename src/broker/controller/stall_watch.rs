@@ -12,8 +12,8 @@ use crate::cores::messages::{Reply, Request};
 use crate::fatal::ExitReason;
 use coreline_cluster::controller::node_messages::{NodeRequest, NodeResponse};
 use coreline_cluster::stalls::self_check::{CoreSample, Report, SelfCheck, Symptom};
+use coreline_io::Monotonic;
 use coreline_io::sync::Notify;
-use coreline_io::{Monotonic, Runtime};
 use coreline_shards::ShardId;
 use coreline_shards::activity::Activity;
 use futures_util::future::{LocalBoxFuture, select};
@@ -59,13 +59,13 @@ impl OpenChecks {
 }
 
 /// What this node knows of its own stalls.
-pub(super) struct StallWatch<R: Runtime> {
-    node: Rc<Node<R>>,
-    contacts: Rc<Contacts<R>>,
+pub(super) struct StallWatch {
+    node: Rc<Node>,
+    contacts: Rc<Contacts>,
     publisher: Rc<Publisher>,
-    brokers: Rc<Brokers<R>>,
-    fetcher: Rc<MetadataFetcher<R>>,
-    broker: Rc<OwnBroker<R>>,
+    brokers: Rc<Brokers>,
+    fetcher: Rc<MetadataFetcher>,
+    broker: Rc<OwnBroker>,
     /// The result of the last check.
     symptom: Cell<Option<Symptom>>,
     /// The newest report, until it is sent.
@@ -76,14 +76,14 @@ pub(super) struct StallWatch<R: Runtime> {
     checked: Notify,
 }
 
-impl<R: Runtime> StallWatch<R> {
+impl StallWatch {
     pub(super) fn new(
-        node: &Rc<Node<R>>,
-        contacts: &Rc<Contacts<R>>,
+        node: &Rc<Node>,
+        contacts: &Rc<Contacts>,
         publisher: &Rc<Publisher>,
-        brokers: &Rc<Brokers<R>>,
-        fetcher: &Rc<MetadataFetcher<R>>,
-        broker: &Rc<OwnBroker<R>>,
+        brokers: &Rc<Brokers>,
+        fetcher: &Rc<MetadataFetcher>,
+        broker: &Rc<OwnBroker>,
     ) -> Rc<Self> {
         Rc::new(Self {
             node: Rc::clone(node),

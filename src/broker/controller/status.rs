@@ -4,7 +4,6 @@ use super::Controller;
 use coreline_cluster::controller::voters::Voter;
 use coreline_cluster::stalls::self_check::Symptom;
 use coreline_formats::ids::BrokerId;
-use coreline_io::Runtime;
 
 /// The metadata quorum, as one node sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,7 +36,7 @@ pub(crate) struct QuorumStatus {
     pub symptom: Option<Symptom>,
 }
 
-impl<R: Runtime> Controller<R> {
+impl Controller {
     /// Returns what this node knows of the metadata quorum; nothing before the start.
     pub(crate) fn status(&self) -> QuorumStatus {
         let Some(replica) = self.node.started_replica() else { return QuorumStatus::default() };

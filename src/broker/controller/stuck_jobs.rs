@@ -5,7 +5,6 @@ use super::Controller;
 use coreline_cluster::controller::node_messages::{NodeRequest, NodeResponse, StuckJob};
 use coreline_cluster::singleton_tasks::runner;
 use coreline_formats::ids::BrokerId;
-use coreline_io::Runtime;
 use coreline_jobs::{Job, Jobs, Kind, Stuck};
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
@@ -14,7 +13,7 @@ use std::time::Duration;
 /// The time between two questions, and how long a controller may take for its response.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-impl<R: Runtime> Controller<R> {
+impl Controller {
     /// Returns the stuck jobs of this node, if it is no broker.
     pub(super) fn stuck_jobs(&self) -> Vec<StuckJob> {
         let told = |Stuck { kind, cause, next_step, .. }| StuckJob { kind: kind.name().to_owned(), cause, next_step };

@@ -14,7 +14,6 @@ use coreline_cluster::controller::node_messages::{NodeRequest, NodeResponse, Tic
 use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_config::Endpoint;
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Runtime;
 use coreline_io::sync::OneshotReceiver;
 use futures_util::future::{Either, select};
 use std::pin::pin;
@@ -37,23 +36,23 @@ const PUBLISHED_WITHIN: Duration = Duration::from_secs(30);
 const RETRY: Duration = Duration::from_millis(50);
 
 /// Has this node's commands, and its questions about the quorum, answered by whoever leads.
-pub(super) struct Submitter<R: Runtime> {
-    node: Rc<Node<R>>,
-    contacts: Rc<Contacts<R>>,
+pub(super) struct Submitter {
+    node: Rc<Node>,
+    contacts: Rc<Contacts>,
     commands: Rc<CommandQueue>,
     publisher: Rc<Publisher>,
-    quorum: Rc<Quorum<R>>,
-    brokers: Rc<Brokers<R>>,
+    quorum: Rc<Quorum>,
+    brokers: Rc<Brokers>,
 }
 
-impl<R: Runtime> Submitter<R> {
+impl Submitter {
     pub(super) fn new(
-        node: &Rc<Node<R>>,
-        contacts: &Rc<Contacts<R>>,
+        node: &Rc<Node>,
+        contacts: &Rc<Contacts>,
         commands: &Rc<CommandQueue>,
         publisher: &Rc<Publisher>,
-        quorum: &Rc<Quorum<R>>,
-        brokers: &Rc<Brokers<R>>,
+        quorum: &Rc<Quorum>,
+        brokers: &Rc<Brokers>,
     ) -> Rc<Self> {
         Rc::new(Self {
             node: Rc::clone(node),

@@ -13,13 +13,12 @@ use coreline_cluster::controller::commands::{ConfigChange, ResourceRef, TopicRef
 use coreline_cluster::controller::node_messages::{self, NodeRequest, NodeResponse, Ticket};
 use coreline_cluster::controller::raft_log::replay;
 use coreline_cluster::controller::records::decode_records;
-use coreline_cluster::controller::{Command, CommandError, MetadataRecord, Outcome};
-use coreline_cluster::controller::{NewTopic, TopicOutcome};
+use coreline_cluster::controller::{Command, CommandError, MetadataRecord, NewTopic, Outcome, TopicOutcome};
 use coreline_config::AlterOperation;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, TopicId};
-use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimOptions, SimRng, SimRuntime, SimWorld, exit_node, run_seeds};
-use coreline_io::{Clock, TaskGroup, Tasks};
+use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimOptions, SimRng, SimWorld, exit_node, run_seeds};
+use coreline_io::{Runtime, TaskGroup};
 use coreline_shards::Blocking;
 use futures_util::future::{join, join_all};
 use std::cell::Cell;
@@ -49,9 +48,9 @@ fn helpers() -> ControllerHelpers {
     }
 }
 
-type Opened = (Rc<Controller<SimRuntime>>, ControllerHandle);
+type Opened = (Rc<Controller>, ControllerHandle);
 
-async fn start(rt: SimRuntime, config: Arc<BrokerConfig>, log_bytes_max: u64) -> Result<Opened, ControllerError> {
+async fn start(rt: Runtime, config: Arc<BrokerConfig>, log_bytes_max: u64) -> Result<Opened, ControllerError> {
     let controller = Controller::open_with(rt, config, fatal(), helpers(), log_bytes_max).await?;
     let handle = controller.start().await?;
     Ok((controller, handle))
@@ -63,7 +62,7 @@ fn registration(port: u16) -> Command {
     Command::RegisterBroker { id, host, port, rack: None, served: None, member: None }
 }
 
-async fn open(rt: SimRuntime, log_bytes_max: u64) -> Result<Opened, ControllerError> {
+async fn open(rt: Runtime, log_bytes_max: u64) -> Result<Opened, ControllerError> {
     let (controller, handle) = start(rt, config(&[]), log_bytes_max).await?;
     // A topic needs a broker and a shard.
     if handle.image().brokers.is_empty() {
@@ -74,7 +73,7 @@ async fn open(rt: SimRuntime, log_bytes_max: u64) -> Result<Opened, ControllerEr
 }
 
 /// Runs `task` as a task of the node and returns its result.
-fn on_node<T: 'static>(world: &SimWorld, node: &SimNode, task: impl AsyncFnOnce(SimRuntime) -> T + 'static) -> T {
+fn on_node<T: 'static>(world: &SimWorld, node: &SimNode, task: impl AsyncFnOnce(Runtime) -> T + 'static) -> T {
     let rt = node.runtime();
     let task = rt.clone().spawn(TaskGroup::Requests, "test", async move { task(rt).await });
     world.block_on(task)
@@ -362,7 +361,7 @@ fn a_failed_flush_ends_the_process() {
 fn a_stop_answers_earlier_commands() {
     let world = SimWorld::new(4, SimOptions::default());
     let node = world.node("n");
-    on_node(&world, &node, async |rt: SimRuntime| {
+    on_node(&world, &node, async |rt: Runtime| {
         let (controller, handle) = open(rt.clone(), LOG_BYTES_MAX).await.expect("opens");
         let asked = handle.clone();
         let early = rt.spawn(TaskGroup::Requests, "early", async move { only(asked.submit(create("a")).await) });
@@ -524,7 +523,7 @@ fn the_term_grows_with_each_start_and_the_directory_keeps_its_id() {
     let world = SimWorld::new(7, SimOptions::default());
     let node = world.node("n");
     let start = || {
-        on_node(&world, &node, async |rt: SimRuntime| {
+        on_node(&world, &node, async |rt: Runtime| {
             let (_controller, handle) = open(rt.clone(), LOG_BYTES_MAX).await.expect("opens");
             (handle.image().term, meta_properties::directory_id(&rt, &config(&[])).await)
         })

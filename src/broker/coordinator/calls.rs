@@ -10,16 +10,15 @@ use coreline_coordinators::coordinator::{Client, InTransaction, Token};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
 use coreline_io::sync::{OneshotReceiver, oneshot};
-use coreline_io::{Monotonic, Runtime, TaskGroup};
+use coreline_io::{Monotonic, TaskGroup};
 use coreline_monitoring::latency::{Flush, Stage, Timeline};
 use coreline_security::time_quota::TimeQuota;
-use coreline_shards::ShardId;
-use coreline_shards::activity;
+use coreline_shards::{ShardId, activity};
 use coreline_store::CommitTimes;
 use std::rc::Rc;
 use std::sync::Arc;
 
-impl<R: Runtime, K: Kind> Coordinators<R, K> {
+impl<K: Kind> Coordinators<K> {
     /// Sends a request to the coordinator of a group or transactional id and waits for the response.
     ///
     /// # Errors
@@ -40,7 +39,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
         id: &str,
         client: &Client,
         request: K::Request,
-    ) -> Result<PendingCall<R, K>, ErrorCode> {
+    ) -> Result<PendingCall<K>, ErrorCode> {
         let (partition, shard) = self.find(id)?;
         self.start(partition, shard, client, request).await
     }
@@ -117,7 +116,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
         shard: ShardId,
         client: &Client,
         request: K::Request,
-    ) -> Result<PendingCall<R, K>, ErrorCode> {
+    ) -> Result<PendingCall<K>, ErrorCode> {
         if self.stopped.get() {
             return Err(ErrorCode::NotCoordinator);
         }
@@ -252,16 +251,16 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
 }
 
 /// A request that was sent to the coordinator. It arrives there before requests that are sent later.
-pub(crate) struct PendingCall<R: Runtime, K: Kind> {
+pub(crate) struct PendingCall<K: Kind> {
     receiver: OneshotReceiver<CoordinatorReply<K::Response>>,
-    guard: CallGuard<R, K>,
+    guard: CallGuard<K>,
     /// The timeline of the client's request whose handler makes the call.
     timeline: Option<Rc<RequestTimeline>>,
     /// When the request was sent, if the coordinator is on another shard.
     sent: Option<Monotonic>,
 }
 
-impl<R: Runtime, K: Kind> PendingCall<R, K> {
+impl<K: Kind> PendingCall<K> {
     /// Waits for the response, and adds the stages of the call to the timeline of the caller's request.
     ///
     /// # Errors
@@ -331,15 +330,15 @@ impl CallStages {
 }
 
 /// Cancels a call when its caller is dropped before the reply.
-struct CallGuard<R: Runtime, K: Kind> {
-    coordinators: Rc<Coordinators<R, K>>,
+struct CallGuard<K: Kind> {
+    coordinators: Rc<Coordinators<K>>,
     token: Token,
     partition: PartitionId,
     shard: ShardId,
     answered: bool,
 }
 
-impl<R: Runtime, K: Kind> Drop for CallGuard<R, K> {
+impl<K: Kind> Drop for CallGuard<K> {
     fn drop(&mut self) {
         if self.answered {
             return;

@@ -69,7 +69,7 @@ impl InternalTopic {
     ///
     /// # Errors
     /// `COORDINATOR_NOT_AVAILABLE`: the client tries again.
-    pub(crate) async fn ensure<R: Runtime>(&self, shard: &Rc<Shard<R>>) -> Result<(), ErrorCode> {
+    pub(crate) async fn ensure(&self, shard: &Rc<Shard>) -> Result<(), ErrorCode> {
         let Err(error) = self.create(shard).await else { return Ok(()) };
         let cause = format!("the topic cannot be created: {}", error.message.trim_end_matches('.'));
         let mut jobs = shard.missing_internal_topics.borrow_mut();
@@ -93,7 +93,7 @@ impl InternalTopic {
     }
 
     /// Ends the job once the topic exists, also if no client asks for it again.
-    async fn retry<R: Runtime>(self, runtime: R, shard: Weak<Shard<R>>) {
+    async fn retry(self, runtime: Runtime, shard: Weak<Shard>) {
         loop {
             runtime.sleep(RETRY).await;
             let Some(shard) = shard.upgrade().filter(|shard| !shard.shutdown.is_requested()) else { return };
@@ -104,7 +104,7 @@ impl InternalTopic {
         }
     }
 
-    async fn create<R: Runtime>(&self, shard: &Shard<R>) -> Result<(), CommandError> {
+    async fn create(&self, shard: &Shard) -> Result<(), CommandError> {
         let image = shard.image();
         if image.topic(self.name).is_some() {
             return Ok(());

@@ -20,10 +20,8 @@ use super::partition_coordinator::Hosted;
 use bytes::{Bytes, BytesMut};
 use coreline_coordinators::coordinator::Effects;
 use coreline_formats::ids::Offset;
-use coreline_formats::log::batch;
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
-use coreline_formats::log::txn_marker;
-use coreline_io::Runtime;
+use coreline_formats::log::{batch, txn_marker};
 use coreline_jobs::Kind as JobKind;
 use coreline_security::time_quota::TimeQuota;
 use coreline_store::{Isolation, ReadRequest};
@@ -37,7 +35,7 @@ const RETRY: Duration = Duration::from_secs(1);
 /// A batch of this size is replayed on a helper thread: it may assign 30,000 partitions.
 const LONG_BYTES: usize = 128 << 10;
 
-impl<R: Runtime, K: Kind> Coordinators<R, K> {
+impl<K: Kind> Coordinators<K> {
     /// Loads a coordinator, and tries again until that succeeds.
     pub(super) async fn load(self: Rc<Self>, hosted: Rc<Hosted<K>>) {
         let (runtime, jobs) = (&self.shard.runtime, &self.shard.jobs);

@@ -14,7 +14,6 @@ use super::backlog::{Input, Visit};
 use super::kind::Kind;
 use super::partition_coordinator::{Hosted, LongStep, Stepped};
 use coreline_formats::ids::PartitionId;
-use coreline_io::Runtime;
 use coreline_io::sync::oneshot;
 use coreline_jobs::{Job, Kind as JobKind};
 use futures_util::future::{Either, select};
@@ -25,7 +24,7 @@ use std::time::Duration;
 /// After this time the log names a step that has not ended, and a reader does without the state machine.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-impl<R: Runtime, K: Kind> Coordinators<R, K> {
+impl<K: Kind> Coordinators<K> {
     /// Runs a long step, and then everything that has come meanwhile.
     pub(super) async fn work_off(self: Rc<Self>, hosted: Rc<Hosted<K>>, first: LongStep<K>) {
         let (load, mut told) = (first.load, self.shard.runtime.now());

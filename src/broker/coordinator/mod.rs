@@ -63,8 +63,8 @@ use coreline_cluster::settings::topic_config;
 use coreline_coordinators::coordinator::{Now, Token};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
+use coreline_io::TaskGroup;
 use coreline_io::sync::{Notify, OneshotSender, Semaphore};
-use coreline_io::{Runtime, TaskGroup};
 use coreline_shards::ShardId;
 use coreline_store::{Acks, Append, AppendError, AppendOrigin, CommitTimes, TxnAppend};
 use futures_util::future::{Either, select};
@@ -96,8 +96,8 @@ type JoinOrder<K> = Box<dyn Fn(PartitionId, &<K as Kind>::Order) -> Option<<K as
 
 /// The coordinators of one kind on one shard, and the calls of this shard to coordinators elsewhere. Lives as long as the
 /// shard.
-pub(crate) struct Coordinators<R: Runtime, K: Kind> {
-    shard: Rc<Shard<R>>,
+pub(crate) struct Coordinators<K: Kind> {
+    shard: Rc<Shard>,
     kind: K,
     /// The coordinators by partition: one for each partition of the internal topic that this shard owns in the image
     /// that `kind` has seen.
@@ -119,16 +119,16 @@ pub(crate) struct Coordinators<R: Runtime, K: Kind> {
     stopped: Cell<bool>,
 }
 
-impl<R: Runtime, K: Kind> std::fmt::Debug for Coordinators<R, K> {
+impl<K: Kind> std::fmt::Debug for Coordinators<K> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let hosted = self.hosted.borrow().len();
         f.debug_struct("Coordinators").field("of", &K::NAME).field("hosted", &hosted).finish_non_exhaustive()
     }
 }
 
-impl<R: Runtime, K: Kind> Coordinators<R, K> {
+impl<K: Kind> Coordinators<K> {
     /// Creates the coordinators of a shard and begins to load them.
-    pub(crate) fn new(shard: Rc<Shard<R>>, kind: K) -> Rc<Self> {
+    pub(crate) fn new(shard: Rc<Shard>, kind: K) -> Rc<Self> {
         let coordinators = Rc::new(Self {
             kind,
             hosted: RefCell::default(),
@@ -160,7 +160,7 @@ impl<R: Runtime, K: Kind> Coordinators<R, K> {
     }
 
     /// Returns the shard.
-    pub(crate) fn shard(&self) -> &Rc<Shard<R>> {
+    pub(crate) fn shard(&self) -> &Rc<Shard> {
         &self.shard
     }
 

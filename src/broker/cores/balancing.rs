@@ -11,14 +11,13 @@ use coreline_cluster::controller::core_placement::spares_first_core;
 use coreline_cluster::controller::topic_cores::{TopicCores, has_rules};
 use coreline_cluster::controller::topic_peaks::TopicLoads;
 use coreline_config::PollChoice;
-use coreline_io::Runtime;
 use coreline_shards::ShardId;
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 /// Balances until the node stops.
-pub(crate) async fn run<R: Runtime>(shard: Rc<Shard<R>>, rules: BalanceRules) {
+pub(crate) async fn run(shard: Rc<Shard>, rules: BalanceRules) {
     let Ok(shards) = u16::try_from(shard.shards) else { return };
     if shards < 2 {
         return;
@@ -47,7 +46,7 @@ pub(crate) async fn run<R: Runtime>(shard: Rc<Shard<R>>, rules: BalanceRules) {
 }
 
 /// Returns the check whether `coreline.max.cores` lets a partition go to a core. Topics that are moving for it are left alone.
-fn within_limits<R: Runtime>(shard: &Shard<R>) -> impl FnMut(&Placed, u16) -> bool + use<R> {
+fn within_limits(shard: &Shard) -> impl FnMut(&Placed, u16) -> bool + use<> {
     let (image, node, mut known) = (shard.image(), shard.node_id(), BTreeMap::new());
     move |one: &Placed, to: u16| {
         let topic = image.topic_by_id(one.partition.topic).filter(|topic| has_rules(&topic.configs));
@@ -62,7 +61,7 @@ fn within_limits<R: Runtime>(shard: &Shard<R>) -> impl FnMut(&Placed, u16) -> bo
 }
 
 /// Returns the load of this shard since the last call.
-pub(crate) fn loads_of_core<R: Runtime>(shard: &Shard<R>) -> LoadSummary {
+pub(crate) fn loads_of_core(shard: &Shard) -> LoadSummary {
     let polls_always = shard.config.poll == PollChoice::Dedicated;
     let cpu_nanos = if polls_always { 0 } else { shard.runtime.counters().cpu_nanos };
     LoadSummary { cpu_nanos, ..LoadSummary::of(shard.store.take_activity()) }
@@ -70,7 +69,7 @@ pub(crate) fn loads_of_core<R: Runtime>(shard: &Shard<R>) -> LoadSummary {
 
 /// Returns the load of each shard's heaviest partitions since the last call and that of its others, and the load of each topic.
 /// `cpu_nanos` has the CPU time of each shard at the last call. Returns `None` if the node stops.
-async fn partition_loads<R: Runtime>(shard: &Rc<Shard<R>>, cpu_nanos: &mut [u64]) -> Option<(Vec<Placed>, TopicLoads)> {
+async fn partition_loads(shard: &Rc<Shard>, cpu_nanos: &mut [u64]) -> Option<(Vec<Placed>, TopicLoads)> {
     let replies = join_all(ShardId::all(shard.shards).map(|to| shard.mesh.call(to, Request::PartitionLoads))).await;
     let (mut loads, mut placed, mut topics) = (Vec::new(), Vec::new(), TopicLoads::default());
     for (core, reply) in (0_u16..).zip(replies) {

@@ -16,7 +16,7 @@ use super::connection_steering::{LeaveBudget, Steering, SteeringRules, Touched};
 use crate::metrics::RoutingCounts;
 use bytes::BytesMut;
 use coreline_io::sync::Notify;
-use coreline_io::{IoResult, Monotonic, Runtime};
+use coreline_io::{IoResult, Monotonic, Runtime, Socket};
 use coreline_shards::{Adopted, HandOff, ShardId};
 use futures_util::future::LocalBoxFuture;
 use std::cell::{Cell, RefCell};
@@ -69,7 +69,7 @@ impl ConnectionMover {
     }
 
     /// Publishes the load of this shard in each period, also while it has no connection. Never returns.
-    pub(crate) async fn publish_load<R: Runtime>(&self, runtime: &R) {
+    pub(crate) async fn publish_load(&self, runtime: &Runtime) {
         let Some(spreader) = &self.spreader else { return std::future::pending().await };
         loop {
             let rest = spreader.borrow_mut().advance(runtime.now());
@@ -132,11 +132,11 @@ impl ConnectionMover {
     }
 
     /// Sends a connection to the shard that serves it from now on. No read or write of `stream` may be under way.
-    pub(crate) async fn send<R: Runtime, S: Send + 'static>(
+    pub(crate) async fn send<S: Send + 'static>(
         &self,
-        runtime: &R,
+        runtime: &Runtime,
         to: ShardId,
-        connection: MovingConnection<R::Stream, S>,
+        connection: MovingConnection<S>,
     ) {
         let MovingConnection { stream, unread, mut steering, state } = connection;
         steering.restart(&self.rules, runtime.now());
@@ -149,12 +149,12 @@ impl ConnectionMover {
     ///
     /// # Errors
     /// This shard has no file descriptor left. The connection is closed.
-    pub(crate) fn receive<R: Runtime, S: Send + 'static>(
+    pub(crate) fn receive<S: Send + 'static>(
         &self,
-        runtime: &R,
+        runtime: &Runtime,
         packed: HandOff,
-    ) -> IoResult<MovingConnection<R::Stream, S>> {
-        let Adopted { stream, unread, session } = packed.adopt::<R, (Steering, S)>(runtime)?;
+    ) -> IoResult<MovingConnection<S>> {
+        let Adopted { stream, unread, session } = packed.adopt::<(Steering, S)>(runtime)?;
         let (mut steering, state) = session;
         if let Some(spreader) = &self.spreader {
             spreader.borrow_mut().arrive(&mut steering.load, runtime.now());
@@ -177,9 +177,9 @@ pub(crate) struct Served<'a> {
 
 /// A connection on its way from one shard to another.
 #[derive(Debug)]
-pub(crate) struct MovingConnection<T, S> {
+pub(crate) struct MovingConnection<S> {
     /// The stream.
-    pub stream: T,
+    pub stream: Socket,
     /// Bytes that were read and not handled.
     pub unread: BytesMut,
     /// The shards that the connection has used.

@@ -56,11 +56,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(1);
 /// `NOT_LEADER_OR_FOLLOWER` for a partition of another broker; `REQUEST_TIMED_OUT` when there is no
 /// active controller, another partition is being moved, or requests or followers of this one do not finish in time;
 /// `KAFKA_STORAGE_ERROR` when the owner cannot flush the partition. The partition then stays where it was.
-pub(crate) async fn move_partition<R: Runtime>(
-    shard: &Rc<Shard<R>>,
-    partition: PartitionId,
-    to: u16,
-) -> Result<(), CommandError> {
+pub(crate) async fn move_partition(shard: &Rc<Shard>, partition: PartitionId, to: u16) -> Result<(), CommandError> {
     if shard.id == CONTROLLER_SHARD {
         return run_move(shard, partition, to).await;
     }
@@ -77,11 +73,7 @@ fn timed_out(partition: PartitionId) -> CommandError {
 }
 
 /// Runs a move, on the controller's shard.
-pub(crate) async fn run_move<R: Runtime>(
-    shard: &Rc<Shard<R>>,
-    partition: PartitionId,
-    to: u16,
-) -> Result<(), CommandError> {
+pub(crate) async fn run_move(shard: &Rc<Shard>, partition: PartitionId, to: u16) -> Result<(), CommandError> {
     let image = shard.image();
     check_is_here(shard, &image, partition)?;
     let found = may_move_replica(&image, partition, shard.node_id(), to)?.clone();
@@ -106,11 +98,7 @@ pub(crate) async fn run_move<R: Runtime>(
 }
 
 /// Refuses to move a partition of another broker, and says which one to ask.
-fn check_is_here<R: Runtime>(
-    shard: &Shard<R>,
-    image: &ClusterImage,
-    partition: PartitionId,
-) -> Result<(), CommandError> {
+fn check_is_here(shard: &Shard, image: &ClusterImage, partition: PartitionId) -> Result<(), CommandError> {
     match image.partition(partition).filter(|found| !found.is_on(shard.node_id())).map(|found| found.leader) {
         Some(leader) => {
             let message =
@@ -145,8 +133,8 @@ fn check_limit(
     Err(CommandError::new(ErrorCode::InvalidRequest, message))
 }
 
-async fn run_steps<R: Runtime>(
-    shard: &Rc<Shard<R>>,
+async fn run_steps(
+    shard: &Rc<Shard>,
     partition: PartitionId,
     (owner, found): (ShardId, &PartitionImage),
     to: u16,
@@ -175,8 +163,8 @@ async fn run_steps<R: Runtime>(
 }
 
 /// Returns the command that moves a partition whose metadata were `found`, and which the old core has `handed` over.
-fn command_for<R: Runtime>(
-    shard: &Shard<R>,
+fn command_for(
+    shard: &Shard,
     (partition, found): (PartitionId, &PartitionImage),
     handed: &Handed,
     to: u16,
@@ -200,7 +188,7 @@ fn command_for<R: Runtime>(
 }
 
 /// Checks that there is an active controller before clients have to wait for it.
-async fn check_controller<R: Runtime>(shard: &Shard<R>) -> Result<(), CommandError> {
+async fn check_controller(shard: &Shard) -> Result<(), CommandError> {
     if shard.config.quorum.is_alone() {
         return Ok(());
     }
@@ -218,8 +206,8 @@ async fn check_controller<R: Runtime>(shard: &Shard<R>) -> Result<(), CommandErr
 /// All attempts name the epoch of the partition before the move. So a controller that has looked at the partition and
 /// refuses one of them refuses the earlier ones, too. Other errors, such as that of a full disk, say nothing of an
 /// earlier attempt whose answer got lost: it may still arrive, and count.
-async fn commit<R: Runtime>(
-    runtime: &R,
+async fn commit(
+    runtime: &Runtime,
     controller: &ControllerHandle,
     core_of: impl Fn(&PartitionImage) -> ShardId,
     (partition, to): (PartitionId, u16),
@@ -250,7 +238,7 @@ async fn commit<R: Runtime>(
     }
 }
 
-async fn send<R: Runtime>(shard: &Rc<Shard<R>>, to: ShardId, step: MoveStep) -> MoveStepResult {
+async fn send(shard: &Rc<Shard>, to: ShardId, step: MoveStep) -> MoveStepResult {
     match shard.mesh.call(to, Request::MoveStep(step)).await {
         Ok(Reply::MoveStep(result)) => result,
         Ok(other) => unreachable!("expected the result of a step, got {other:?}"),
@@ -259,15 +247,15 @@ async fn send<R: Runtime>(shard: &Rc<Shard<R>>, to: ShardId, step: MoveStep) -> 
 }
 
 /// Sends a step to every shard. Returns false if a shard did not carry it out, because the node stops.
-async fn send_to_all<R: Runtime>(shard: &Rc<Shard<R>>, step: impl Fn() -> MoveStep) -> bool {
+async fn send_to_all(shard: &Rc<Shard>, step: impl Fn() -> MoveStep) -> bool {
     let results = join_all(ShardId::all(shard.shards).map(|to| send(shard, to, step()))).await;
     results.iter().all(Result::is_ok)
 }
 
 /// Carries out a step on this shard. `on_handed_over` is called when a partition has left this shard, and `on_staying` when
 /// its move has failed.
-pub(crate) async fn carry_out<R: Runtime>(
-    shard: &Rc<Shard<R>>,
+pub(crate) async fn carry_out(
+    shard: &Rc<Shard>,
     step: MoveStep,
     on_handed_over: impl Fn(PartitionId),
     on_staying: impl Fn(PartitionId),
@@ -313,11 +301,7 @@ pub(crate) async fn carry_out<R: Runtime>(
     Ok(None)
 }
 
-async fn hand_over<R: Runtime>(
-    shard: &Rc<Shard<R>>,
-    partition: PartitionId,
-    on_handed_over: impl Fn(PartitionId),
-) -> MoveStepResult {
+async fn hand_over(shard: &Rc<Shard>, partition: PartitionId, on_handed_over: impl Fn(PartitionId)) -> MoveStepResult {
     wait_for_followers(shard, partition).await?;
     let Some(withdrawn) = shard.store.withdraw(partition) else {
         let message = format!("partition {partition} is no longer on this core");
@@ -344,7 +328,7 @@ async fn hand_over<R: Runtime>(
 
 /// Waits until the followers of a partition that this broker leads have all its records. Producers that wait for them would
 /// get an error otherwise.
-async fn wait_for_followers<R: Runtime>(shard: &Shard<R>, id: PartitionId) -> Result<(), CommandError> {
+async fn wait_for_followers(shard: &Shard, id: PartitionId) -> Result<(), CommandError> {
     let until = shard.runtime.now().plus(REPLICATED_WITHIN);
     let leads = || shard.image().partition(id).is_some_and(|p| p.leader == shard.node_id() && p.replicas.len() > 1);
     while leads() && shard.store.log(id).end_offsets().is_some_and(|ends| ends.high_watermark < ends.log_end) {

@@ -5,7 +5,7 @@ use super::pauses::Pauses;
 use crate::Shard;
 use crate::lease::IN_DOUBT;
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::{Monotonic, Runtime};
+use coreline_io::Monotonic;
 use coreline_store::{DiskWaits, ReadError, ReadRequest};
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -26,7 +26,7 @@ struct Reserved<'a> {
 
 impl<'a> Reserved<'a> {
     /// Reserves at most half of what other fetches and responses leave: after a restart, thousands of consumers may be behind.
-    fn new<R: Runtime>(shard: &'a Shard<R>, wanted: usize) -> Self {
+    fn new(shard: &'a Shard, wanted: usize) -> Self {
         let all = &shard.meters.gathered_bytes;
         let used = all.get() + shard.meters.response_bytes.get().map_or(0, |bytes| bytes.get());
         let free = shard.config.request_bytes_of_shard(shard.shards).saturating_sub(used);
@@ -52,7 +52,7 @@ struct Prepared {
 
 impl Prepared {
     /// Begins reads from the partition at `first` on, as far as the response has `room` for them.
-    fn advance<R: Runtime>(&mut self, shard: &Shard<R>, reads: &[PartitionRead], first: usize, room: usize) {
+    fn advance(&mut self, shard: &Shard, reads: &[PartitionRead], first: usize, room: usize) {
         self.begun.retain(|(index, _)| *index >= first);
         let mut room = room.saturating_sub(self.begun.iter().map(|(_, bytes)| bytes).sum());
         for (index, read) in reads.iter().enumerate().skip(self.next.max(first)).take(READ_WITHOUT_PAUSE) {
@@ -70,7 +70,7 @@ impl Prepared {
 }
 
 /// Reads partitions in order, until the response is full.
-pub(crate) async fn read_here<R: Runtime>(shard: &Shard<R>, reads: Vec<PartitionRead>, max_bytes: usize) -> ShardRead {
+pub(crate) async fn read_here(shard: &Shard, reads: Vec<PartitionRead>, max_bytes: usize) -> ShardRead {
     let (store, began) = (&shard.store, shard.runtime.now());
     // Partitions are loaded together, and tiered records downloaded together.
     if reads.len() > 1 {

@@ -12,7 +12,7 @@ use crate::disks::Stores;
 use crate::lease::IN_DOUBT;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId};
-use coreline_io::{Monotonic, Runtime, TaskGroup, Tasks};
+use coreline_io::{Monotonic, Runtime, TaskGroup};
 use coreline_monitoring::latency::Stage;
 use coreline_security::time_quota::TimeQuota;
 use coreline_shards::{ReplyTo, ShardId};
@@ -37,8 +37,8 @@ const SEARCHES_MAX: usize = 16;
 
 /// Queues the batches in order before it returns. The future waits until they are acknowledged. `until_committed` is
 /// for batches that other replicas must have, too: it is dropped once all of them are committed here, or refused.
-pub(crate) fn append<R: Runtime>(
-    shard: &Shard<R>,
+pub(crate) fn append(
+    shard: &Shard,
     request: AppendRequest,
     arrived: Monotonic,
     until_committed: Option<UntilCommitted>,
@@ -95,8 +95,8 @@ pub(crate) fn append<R: Runtime>(
 
 /// Waits for writes that other replicas must have, too, but not longer than `time` from this call on. Those that are
 /// not done by then get `REQUEST_TIMED_OUT`, as in Kafka. They stay in the log, and may still be committed.
-fn all_within<R: Runtime, T>(
-    runtime: R,
+fn all_within<T>(
+    runtime: Runtime,
     time: Duration,
     writes: Vec<impl Future<Output = Result<T, AppendError>>>,
 ) -> impl Future<Output = Vec<Result<T, AppendError>>> {
@@ -131,8 +131,8 @@ fn all_within<R: Runtime, T>(
 }
 
 /// Writes markers in the order in which they are given. Returns once they are committed, or the time is over.
-async fn write_markers<R: Runtime>(
-    shard: &Shard<R>,
+async fn write_markers(
+    shard: &Shard,
     markers: Vec<TxnMarker>,
     within: Option<Duration>,
 ) -> Vec<Result<Offset, AppendError>> {
@@ -147,12 +147,7 @@ async fn write_markers<R: Runtime>(
 
 /// Waits until the records before `start` are gone on all replicas that may lead next: these would bring them back.
 /// Returns `start`.
-async fn deleted_by_all<R: Runtime>(
-    shard: &Shard<R>,
-    id: PartitionId,
-    start: Offset,
-    until: Monotonic,
-) -> Result<Offset, ReadError> {
+async fn deleted_by_all(shard: &Shard, id: PartitionId, start: Offset, until: Monotonic) -> Result<Offset, ReadError> {
     let too_long = shard.runtime.sleep(until.since(shard.runtime.now()));
     match select(pin!(shard.store.log(id).deleted_by_all(start)), pin!(too_long)).await {
         Either::Left((deleted, _)) => deleted.map(|()| start),
@@ -167,7 +162,7 @@ async fn deleted_by_all<R: Runtime>(
 /// Answers for many partitions at a time, so that partitions that are not loaded yet load together. The number is limited,
 /// because a request may name a hundred thousand partitions.
 async fn concurrently<Q, A, F: Future<Output = A>>(
-    (tasks, at_once): (&impl Tasks, usize),
+    (tasks, at_once): (&Runtime, usize),
     items: Vec<Q>,
     answer: impl FnMut(Q) -> F,
 ) -> Vec<A> {
@@ -182,7 +177,7 @@ async fn concurrently<Q, A, F: Future<Output = A>>(
 }
 
 /// Answers a request for partitions of this shard.
-async fn answer<R: Runtime>(shard: &Shard<R>, request: PartitionRequest) -> PartitionReply {
+async fn answer(shard: &Shard, request: PartitionRequest) -> PartitionReply {
     let (store, now_ms, many) = (&shard.store, shard.runtime.wall_ms(), (&shard.runtime, CONCURRENT_MAX));
     match request {
         PartitionRequest::Append(request) => {
@@ -251,7 +246,7 @@ fn found_at_once(lookups: &[OffsetLookup], gives_way: bool) -> usize {
     }
 }
 
-async fn find_offset<R: Runtime>(store: &Stores<R>, lookup: OffsetLookup) -> Result<Option<OffsetFound>, ReadError> {
+async fn find_offset(store: &Stores, lookup: OffsetLookup) -> Result<Option<OffsetFound>, ReadError> {
     let found = store.log(lookup.id).list_offset(lookup.query, lookup.current_leader_epoch).await?;
     if !is_search(lookup.query) {
         return Ok(found);
@@ -276,8 +271,8 @@ pub(crate) fn refused(code: ErrorCode) -> ReadError {
 }
 
 /// Sends each item to its shard, to all shards at the same time. Returns the answers in the order of the items.
-pub(crate) async fn scatter<R: Runtime, Q, A>(
-    shard: &Shard<R>,
+pub(crate) async fn scatter<Q, A>(
+    shard: &Shard,
     items: Vec<(ShardId, Q)>,
     wrap: impl Fn(Vec<Q>) -> PartitionRequest,
     unwrap: impl Fn(PartitionReply) -> Vec<A>,
@@ -312,8 +307,8 @@ pub(crate) async fn scatter<R: Runtime, Q, A>(
 }
 
 /// As [`scatter`], but some items have failed before they could be sent. Their errors are returned in place of answers.
-pub(crate) async fn scatter_resolved<R: Runtime, Q, T, E>(
-    shard: &Shard<R>,
+pub(crate) async fn scatter_resolved<Q, T, E>(
+    shard: &Shard,
     items: impl IntoIterator<Item = Result<(ShardId, Q), E>>,
     wrap: impl Fn(Vec<Q>) -> PartitionRequest,
     unwrap: impl Fn(PartitionReply) -> Vec<Result<T, E>>,
@@ -332,8 +327,8 @@ pub(crate) async fn scatter_resolved<R: Runtime, Q, T, E>(
 }
 
 /// Returns the states of producers' transactions in partitions, which these shards own.
-pub(crate) async fn txn_states<R: Runtime>(
-    shard: &Shard<R>,
+pub(crate) async fn txn_states(
+    shard: &Shard,
     items: Vec<(ShardId, (PartitionId, TxnProducer))>,
 ) -> Vec<Result<TxnState, ReadError>> {
     let unwrap = |reply| match reply {
@@ -344,7 +339,7 @@ pub(crate) async fn txn_states<R: Runtime>(
 }
 
 /// Sends a request to one shard. Returns `None` if the node stops.
-async fn send<R: Runtime>(shard: &Shard<R>, to: ShardId, request: PartitionRequest) -> Option<PartitionReply> {
+async fn send(shard: &Shard, to: ShardId, request: PartitionRequest) -> Option<PartitionReply> {
     if to == shard.id {
         return Some(answer(shard, request).await);
     }
@@ -376,12 +371,7 @@ async fn send<R: Runtime>(shard: &Shard<R>, to: ShardId, request: PartitionReque
 }
 
 /// Answers a request of another shard. Batches to append are queued in order when this returns.
-pub(crate) fn serve<R: Runtime>(
-    shard: &Rc<Shard<R>>,
-    request: PartitionRequest,
-    quota: TimeQuota,
-    reply_to: ReplyTo<BrokerMesh>,
-) {
+pub(crate) fn serve(shard: &Rc<Shard>, request: PartitionRequest, quota: TimeQuota, reply_to: ReplyTo<BrokerMesh>) {
     let runtime = &shard.runtime;
     // The permit keeps the partitions on this shard until the request is answered, also if the client is gone. Those of
     // a deletion that waits for other replicas do not move, and must not keep others from moving.
@@ -423,7 +413,6 @@ pub(crate) fn serve<R: Runtime>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_io::Clock;
     use coreline_io::sim::{SimOptions, SimWorld};
     use coreline_store::Isolation;
     use futures_util::future::{LocalBoxFuture, pending, ready};

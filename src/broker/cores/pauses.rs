@@ -1,19 +1,19 @@
 //! Lets other tasks run during a loop whose length a client chooses.
 
-use coreline_io::Tasks;
+use coreline_io::Runtime;
 use std::cell::Cell;
 
 /// The items between two looks at the clock. Most requests have fewer, and never pause.
 const ITEMS_MAX: usize = 128;
 
 /// Counts the items of all loops of one request, so that many short lists count as much as a long one.
-pub(crate) struct Pauses<'a, T> {
-    tasks: &'a T,
+pub(crate) struct Pauses<'a> {
+    tasks: &'a Runtime,
     items: Cell<usize>,
 }
 
-impl<'a, T: Tasks> Pauses<'a, T> {
-    pub(crate) const fn new(tasks: &'a T) -> Self {
+impl<'a> Pauses<'a> {
+    pub(crate) const fn new(tasks: &'a Runtime) -> Self {
         Self { tasks, items: Cell::new(0) }
     }
 

@@ -12,8 +12,8 @@
 use super::messages::{AppendReply, AppendRequest, BrokerMesh, Event};
 use super::partition_requests::append;
 use crate::Shard;
+use coreline_io::TaskGroup;
 use coreline_io::sync::{OneshotReceiver, OneshotSender, oneshot};
-use coreline_io::{Runtime, TaskGroup};
 use coreline_security::time_quota::TimeQuota;
 use coreline_shards::{PostPermit, ShardId};
 use coreline_store::UntilCommitted;
@@ -75,7 +75,7 @@ impl RemoteAppends {
 }
 
 /// Appends the batches of another shard. They are queued in order when this returns.
-pub(crate) fn serve<R: Runtime>(shard: &Shard<R>, from: ShardId, id: u64, request: AppendRequest, quota: &TimeQuota) {
+pub(crate) fn serve(shard: &Shard, from: ShardId, id: u64, request: AppendRequest, quota: &TimeQuota) {
     // The receiver notices that the last batch has dropped the sender.
     let (until_committed, mut committed) = oneshot::<()>();
     let arrived = shard.runtime.now();

@@ -6,7 +6,6 @@ use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_cluster::settings::is_restoring;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, PartitionId, PartitionIndex};
-use coreline_io::Runtime;
 use coreline_shards::ShardId;
 
 /// A partition that this node has.
@@ -18,8 +17,8 @@ pub(crate) struct Resolved {
 }
 
 /// Returns partition `index` of `topic`, or an error if this node does not lead it.
-pub(crate) fn led_partition<'a, R: Runtime>(
-    shard: &Shard<R>,
+pub(crate) fn led_partition<'a>(
+    shard: &Shard,
     topic: &'a TopicImage,
     index: i32,
 ) -> Result<(Resolved, &'a PartitionImage), ErrorCode> {
@@ -27,16 +26,16 @@ pub(crate) fn led_partition<'a, R: Runtime>(
 }
 
 /// Returns partition `index` of `topic`, or an error if this node has no replica of it.
-pub(crate) fn replica_of<'a, R: Runtime>(
-    shard: &Shard<R>,
+pub(crate) fn replica_of<'a>(
+    shard: &Shard,
     topic: &'a TopicImage,
     index: i32,
 ) -> Result<(Resolved, &'a PartitionImage), ErrorCode> {
     find(shard, topic, index, |partition| partition.is_on(shard.node_id()))
 }
 
-fn find<'a, R: Runtime>(
-    shard: &Shard<R>,
+fn find<'a>(
+    shard: &Shard,
     topic: &'a TopicImage,
     index: i32,
     answers: impl Fn(&PartitionImage) -> bool,
@@ -50,16 +49,15 @@ fn find<'a, R: Runtime>(
 }
 
 /// Finds a partition of a topic: [`led_partition`] or [`replica_of`].
-pub(crate) type Find<R> =
-    for<'a> fn(&Shard<R>, &'a TopicImage, i32) -> Result<(Resolved, &'a PartitionImage), ErrorCode>;
+pub(crate) type Find = for<'a> fn(&Shard, &'a TopicImage, i32) -> Result<(Resolved, &'a PartitionImage), ErrorCode>;
 
 /// Looks up a topic by name, and its partition with `find`.
-pub(crate) fn by_name<R: Runtime>(
-    shard: &Shard<R>,
+pub(crate) fn by_name(
+    shard: &Shard,
     image: &ClusterImage,
     name: &str,
     index: i32,
-    find: Find<R>,
+    find: Find,
 ) -> Result<Resolved, ErrorCode> {
     let topic = image.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     find(shard, topic, index).map(|(resolved, _)| resolved)
@@ -74,18 +72,14 @@ pub(crate) fn check_complete(image: &ClusterImage, name: &str) -> Result<(), Err
 
 /// Returns the partition if this shard owns it and no other broker has a replica. Only this shard's journal then
 /// decides what is committed in the partition.
-pub(crate) fn owned_without_replicas<R: Runtime>(
-    shard: &Shard<R>,
-    topic: &TopicImage,
-    index: i32,
-) -> Option<PartitionId> {
+pub(crate) fn owned_without_replicas(shard: &Shard, topic: &TopicImage, index: i32) -> Option<PartitionId> {
     let (resolved, partition) = led_partition(shard, topic, index).ok()?;
     (resolved.shard == shard.id && partition.replicas.len() == 1).then_some(resolved.id)
 }
 
 /// Gives a permit to a request that `names` partitions by topic and index. Waits while one of them moves. Look up the
 /// partitions afterwards, in the image that is current then.
-pub(crate) async fn enter_named<R: Runtime>(shard: &Shard<R>, names: impl Fn(&str, i32) -> bool) -> GatePermit {
+pub(crate) async fn enter_named(shard: &Shard, names: impl Fn(&str, i32) -> bool) -> GatePermit {
     let needs = |moving: PartitionId| {
         // A topic that was deleted meanwhile has no name, and no request finds its partitions.
         shard.image().topic_by_id(moving.topic).is_some_and(|topic| names(&topic.name, moving.index.0))

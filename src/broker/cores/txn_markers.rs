@@ -7,7 +7,6 @@ use crate::Shard;
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId};
-use coreline_io::Runtime;
 use coreline_store::{AppendError, TxnMarker};
 use std::cell::Cell;
 use std::time::Duration;
@@ -21,10 +20,7 @@ const REPLICATED_WITHIN: Duration = Duration::from_secs(1);
 ///
 /// The error is `UNKNOWN_TOPIC_OR_PARTITION` for a partition that does not exist, `NOT_ENOUGH_REPLICAS` or
 /// `REQUEST_TIMED_OUT` if other replicas do not get the marker, and `NOT_LEADER_OR_FOLLOWER` when the node stops.
-pub(crate) async fn write_markers<R: Runtime>(
-    shard: &Shard<R>,
-    markers: Vec<TxnMarker>,
-) -> Vec<Result<Offset, AppendError>> {
+pub(crate) async fn write_markers(shard: &Shard, markers: Vec<TxnMarker>) -> Vec<Result<Offset, AppendError>> {
     let image = shard.image();
     let has_replicas = Cell::new(false);
     let resolved = markers.into_iter().map(|marker| {
@@ -46,11 +42,7 @@ pub(crate) async fn write_markers<R: Runtime>(
 }
 
 /// Returns the partition of a marker, and whether other brokers have replicas of it.
-fn resolve<R: Runtime>(
-    shard: &Shard<R>,
-    image: &ClusterImage,
-    id: PartitionId,
-) -> Result<(Resolved, bool), AppendError> {
+fn resolve(shard: &Shard, image: &ClusterImage, id: PartitionId) -> Result<(Resolved, bool), AppendError> {
     let refused = |code: ErrorCode| AppendError::new(code, code.text());
     let topic = image.topic_by_id(id.topic).ok_or_else(|| refused(ErrorCode::UnknownTopicOrPartition))?;
     let (resolved, partition) = led_partition(shard, topic, id.index.0).map_err(refused)?;

@@ -12,7 +12,7 @@ use coreline_formats::ids::{PartitionId, PartitionIndex};
 use coreline_formats::log::partition_metadata::{decode_id, encode_id};
 use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_formats::protocol::topic_name::{DELETED_SUFFIX, STRAY_SUFFIX, directory_aside, parse_directory};
-use coreline_io::{BLOCK, File, IoError, IoErrorKind, IoResult, OpenOptions, Runtime};
+use coreline_io::{BLOCK, IoError, IoErrorKind, IoResult, OpenOptions, Runtime};
 use coreline_store::FlushedSegments;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -53,7 +53,7 @@ impl FutureReplica {
         self.0.join("log")
     }
 
-    pub(super) async fn create<R: Runtime>(&self, rt: &R) -> IoResult<()> {
+    pub(super) async fn create(&self, rt: &Runtime) -> IoResult<()> {
         rt.create_dir_all(&self.log()).await?;
         for dir in self.0.ancestors().take(3) {
             rt.sync_dir(dir).await?;
@@ -62,7 +62,7 @@ impl FutureReplica {
     }
 
     /// Gives the copy the name of the partition, unless it has it already, or the partition has no files.
-    pub(super) async fn put_in_place<R: Runtime>(&self, rt: &R, target: &Path) -> IoResult<()> {
+    pub(super) async fn put_in_place(&self, rt: &Runtime, target: &Path) -> IoResult<()> {
         if unless_missing(rt.list_dir(&self.log()).await)?.is_some_and(|files| !files.is_empty()) {
             rt.rename(&self.log(), target).await?;
         }
@@ -71,19 +71,14 @@ impl FutureReplica {
         rt.sync_dir(&self.0).await
     }
 
-    pub(super) async fn remove<R: Runtime>(&self, rt: &R) -> IoResult<()> {
+    pub(super) async fn remove(&self, rt: &Runtime) -> IoResult<()> {
         unless_missing(rt.remove_dir_all(&self.0).await)?;
         rt.sync_dir(self.0.parent().expect("it is in a directory")).await
     }
 }
 
 /// Durably renames the directory `name` of a partition, if there is one. Returns its new path.
-pub(super) async fn rename_aside<R: Runtime>(
-    rt: &R,
-    log_dir: &Path,
-    name: &str,
-    suffix: &str,
-) -> IoResult<Option<PathBuf>> {
+pub(super) async fn rename_aside(rt: &Runtime, log_dir: &Path, name: &str, suffix: &str) -> IoResult<Option<PathBuf>> {
     let (topic, index) = parse_directory(name).expect("the name of a partition");
     let random = u128::from(rt.next_u64()) << 64 | u128::from(rt.next_u64());
     let aside = log_dir.join(directory_aside(topic, index, random, suffix));
@@ -93,7 +88,7 @@ pub(super) async fn rename_aside<R: Runtime>(
 }
 
 /// Removes the directory of a partition that no store has.
-pub(super) async fn remove_directory<R: Runtime>(rt: &R, log_dir: &Path, name: &str) -> IoResult<()> {
+pub(super) async fn remove_directory(rt: &Runtime, log_dir: &Path, name: &str) -> IoResult<()> {
     if let Some(aside) = rename_aside(rt, log_dir, name, DELETED_SUFFIX).await? {
         // The next startup tries again.
         drop(rt.remove_dir_all(&aside).await);
@@ -102,7 +97,7 @@ pub(super) async fn remove_directory<R: Runtime>(rt: &R, log_dir: &Path, name: &
 }
 
 /// Frees the name of a partition that is about to arrive. What has that name is left from an earlier replica or topic.
-pub(super) async fn set_stray_aside<R: Runtime>(rt: &R, log_dir: &Path, name: &str) -> IoResult<()> {
+pub(super) async fn set_stray_aside(rt: &Runtime, log_dir: &Path, name: &str) -> IoResult<()> {
     if let Some(aside) = rename_aside(rt, log_dir, name, STRAY_SUFFIX).await? {
         tracing::warn!("an old directory had the name of the arriving replica {name}; it is now {}", aside.display());
     }
@@ -139,15 +134,15 @@ enum Copied {
 }
 
 /// The copy of one replica.
-pub(super) struct Copier<R> {
-    rt: R,
+pub(super) struct Copier {
+    rt: Runtime,
     source: PathBuf,
     target: PathBuf,
     copied: BTreeMap<String, Copied>,
 }
 
-impl<R: Runtime> Copier<R> {
-    pub(super) fn new(rt: &R, source: PathBuf, future: &FutureReplica) -> Self {
+impl Copier {
+    pub(super) fn new(rt: &Runtime, source: PathBuf, future: &FutureReplica) -> Self {
         Self { rt: rt.clone(), source, target: future.log(), copied: BTreeMap::new() }
     }
 

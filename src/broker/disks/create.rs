@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// Creates a directory and makes its name durable in the parent directory. Otherwise a power loss could remove the whole
 /// directory.
-pub(crate) async fn create_durably<R: Runtime>(rt: &R, dir: &Path) -> IoResult<()> {
+pub(crate) async fn create_durably(rt: &Runtime, dir: &Path) -> IoResult<()> {
     let mut above = dir.ancestors().skip(1).map(|path| if path.as_os_str().is_empty() { Path::new(".") } else { path });
     let Some(parent) = above.next() else { return Ok(()) };
     let is_it = |entry: &DirEntry| dir.file_name().is_some_and(|name| name == entry.name.as_str());
@@ -36,8 +36,8 @@ fn needs_no_sync(error: &IoError) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use coreline_io::TaskGroup;
     use coreline_io::sim::{CrashKind, SimOptions, SimWorld};
-    use coreline_io::{Disk, TaskGroup, Tasks};
     use std::time::Duration;
 
     #[test]

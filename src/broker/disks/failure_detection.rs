@@ -37,13 +37,13 @@ pub(super) struct Comparison {
 
 /// Opens the stores of a shard, and starts its tasks. `homes` are the home disks of all shards, and `partitions` those that
 /// this one owns.
-pub(crate) async fn start<R: Runtime>(
-    rt: &R,
+pub(crate) async fn start(
+    rt: &Runtime,
     disks: &Arc<Disks>,
     (options, thresholds): (StoreOptions, Thresholds),
     homes: &[Vec<u16>],
     partitions: impl Iterator<Item = PartitionId>,
-) -> Rc<ShardDisks<R>> {
+) -> Rc<ShardDisks> {
     let shard = ShardDisks::open(rt, disks, options, homes, partitions).await;
     drop(rt.spawn(TaskGroup::Cluster, "disk checks", Rc::clone(&shard).check(thresholds)));
     for disk in &shard.kept {
@@ -52,7 +52,7 @@ pub(crate) async fn start<R: Runtime>(
     shard
 }
 
-impl<R: Runtime> ShardDisks<R> {
+impl ShardDisks {
     /// Takes how long a slow write takes on the other nodes, and returns the slowest writes since the last call.
     pub(crate) fn compare_writes(&self, usual: Duration) -> WriteSample {
         self.comparison.usual.set(usual);

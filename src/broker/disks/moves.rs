@@ -18,7 +18,7 @@ use super::shard_disks::{ShardDisks, Switch};
 use coreline_cluster::disks::placement_file::Placement;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
-use coreline_io::{IoError, IoErrorKind, IoResult, Runtime, TaskGroup, within};
+use coreline_io::{IoError, IoErrorKind, IoResult, TaskGroup, within};
 use coreline_store::{Departed, LogStore, PartitionSpec, Patience, ReadError, StoreError, Trouble};
 use std::cell::Cell;
 use std::pin::pin;
@@ -54,21 +54,21 @@ impl From<ReadError> for Stop {
 }
 
 /// One attempt to move a replica.
-struct Attempt<'a, R: Runtime> {
-    shard: &'a Rc<ShardDisks<R>>,
+struct Attempt<'a> {
+    shard: &'a Rc<ShardDisks>,
     id: PartitionId,
     name: String,
     from: u16,
     to: Placement,
-    source: &'a Rc<LogStore<R>>,
-    destination: &'a Rc<LogStore<R>>,
+    source: &'a Rc<LogStore>,
+    destination: &'a Rc<LogStore>,
     future: FutureReplica,
     /// The bytes that were copied, and the size of the log in bytes and in records.
     copied: Cell<u64>,
     size: Cell<(u64, i64)>,
 }
 
-impl<R: Runtime> ShardDisks<R> {
+impl ShardDisks {
     /// Carries out the requests for partitions of this shard, one after the other.
     pub(super) async fn move_requested(self: &Rc<Self>) {
         let (progress, mut has_work) = (self.progress(), false);
@@ -131,7 +131,7 @@ impl<R: Runtime> ShardDisks<R> {
     }
 }
 
-impl<R: Runtime> Pace for Attempt<'_, R> {
+impl Pace for Attempt<'_> {
     fn chunk_bytes(&self) -> u64 {
         self.shard.disks.move_rate.rate() / 10
     }
@@ -152,7 +152,7 @@ impl<R: Runtime> Pace for Attempt<'_, R> {
     }
 }
 
-impl<R: Runtime> Attempt<'_, R> {
+impl Attempt<'_> {
     fn is_wanted(&self) -> bool {
         let shard = self.shard;
         let is_requested = shard.disks.move_of(self.id).is_some_and(|wish| wish.to == self.to.disk);
@@ -265,7 +265,7 @@ impl<R: Runtime> Attempt<'_, R> {
 
     /// If the partition is deleted during the switch, no successor gets its name on either disk before the end.
     fn reserve_names(&self, spec: &PartitionSpec) -> [Busy; 2] {
-        [self.from, self.to.disk].map(|disk| self.shard.disks.reserve_name(&ShardDisks::<R>::name_of(spec), disk))
+        [self.from, self.to.disk].map(|disk| self.shard.disks.reserve_name(&ShardDisks::name_of(spec), disk))
     }
 
     /// Returns false once the partition is deleted. The deletion leaves the stores to this attempt.
@@ -274,7 +274,7 @@ impl<R: Runtime> Attempt<'_, R> {
     }
 
     /// Steps 3 to 6.
-    async fn switch(&self, copier: Copier<R>, version: u64) -> Result<(), Stop> {
+    async fn switch(&self, copier: Copier, version: u64) -> Result<(), Stop> {
         let (shard, rt) = (self.shard, &self.shard.rt);
         let _busy = self.reserve_names(&self.destination.spec(self.id).expect("it is held"));
         shard.routes.borrow_mut().insert(self.id, self.to.disk);
@@ -311,7 +311,7 @@ impl<R: Runtime> Attempt<'_, R> {
         Err(stop)
     }
 
-    fn finish(&self, mut copier: Copier<R>) -> impl Future<Output = IoResult<()>> + 'static {
+    fn finish(&self, mut copier: Copier) -> impl Future<Output = IoResult<()>> + 'static {
         let (rt, destination, name) = (self.shard.rt.clone(), Rc::clone(self.destination), self.name.clone());
         let root = self.shard.disks.dir(self.to.disk).path.clone();
         async move {

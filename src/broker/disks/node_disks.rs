@@ -107,7 +107,7 @@ impl Disks {
     }
 
     /// Takes a disk offline, and keeps the calling shard away from it. Ends the process if the node cannot go on without it.
-    pub(super) fn fail<R: Runtime>(&self, rt: &R, disk: u16, reason: ExitReason, why: &str) {
+    pub(super) fn fail(&self, rt: &Runtime, disk: u16, reason: ExitReason, why: &str) {
         let dir = self.dir(disk);
         if dir.holds_metadata {
             return (self.fatal)(reason, why);
@@ -122,9 +122,9 @@ impl Disks {
     }
 
     /// Returns the options of a shard's store on a disk. `on_failure` is called once the disk is offline.
-    pub(super) fn store_options<R: Runtime>(
+    pub(super) fn store_options(
         self: &Arc<Self>,
-        rt: &R,
+        rt: &Runtime,
         disk: u16,
         of_shard: &StoreOptions,
         on_failure: impl Fn() + 'static,
@@ -145,12 +145,7 @@ impl Disks {
     }
 
     /// Waits for work on a disk. Returns `None` if the disk goes offline first: the work would never end.
-    pub(super) async fn unless_offline<R: Runtime, T>(
-        &self,
-        rt: &R,
-        disk: u16,
-        work: impl Future<Output = T>,
-    ) -> Option<T> {
+    pub(super) async fn unless_offline<T>(&self, rt: &Runtime, disk: u16, work: impl Future<Output = T>) -> Option<T> {
         let is_offline = async {
             while self.dir(disk).is_online() {
                 rt.sleep(LOOK_FOR_FAILURE).await;
@@ -191,9 +186,9 @@ impl Disks {
 
     /// Makes placements durable, and takes over those that are `still_wanted` then. Returns false if the metadata directory
     /// has no space for them.
-    pub(super) async fn record<R: Runtime>(
+    pub(super) async fn record(
         self: &Arc<Self>,
-        rt: &R,
+        rt: &Runtime,
         entries: &[(PartitionId, Placement)],
         still_wanted: impl Fn(PartitionId) -> bool,
     ) -> bool {

@@ -32,7 +32,7 @@ struct State {
 impl Placements {
     /// Reads the files in a metadata directory. Unless `are_valid`, they are left over from a time in which the node had
     /// several disks, and only their numbers count.
-    pub(super) async fn read<R: Runtime>(rt: &R, metadata_dir: &Path, are_valid: bool) -> Result<Self, String> {
+    pub(super) async fn read(rt: &Runtime, metadata_dir: &Path, are_valid: bool) -> Result<Self, String> {
         let dir = metadata_dir.join(DIRECTORY);
         let listed = match rt.list_dir(&dir).await {
             Err(error) if error.kind == IoErrorKind::NotFound => Vec::new(),
@@ -95,7 +95,7 @@ impl Placements {
     ///
     /// # Errors
     /// An I/O error. If it says that the disk is full, none of the placements counts after a restart.
-    pub(super) async fn write<R: Runtime>(&self, rt: &R, entries: &[(PartitionId, Placement)]) -> IoResult<u64> {
+    pub(super) async fn write(&self, rt: &Runtime, entries: &[(PartitionId, Placement)]) -> IoResult<u64> {
         let number = self.next_number();
         let mut file = Encoder::new(number, &self.state().recorded.disks);
         entries.iter().for_each(|(id, placement)| file.push(*id, *placement));
@@ -117,7 +117,7 @@ impl Placements {
     }
 
     /// Writes one file with all entries, and removes those that it replaces.
-    pub(super) async fn write_all<R: Runtime>(&self, rt: &R) -> IoResult<()> {
+    pub(super) async fn write_all(&self, rt: &Runtime) -> IoResult<()> {
         let (number, replaced) = (self.next_number(), self.state().files.clone());
         let mut file = Encoder::new(number, &self.state().recorded.disks);
         for id in walk(|last| self.state().recorded.entries.after(last)) {

@@ -7,7 +7,7 @@
 use super::shard_disks::{Parked, ShardDisks};
 use coreline_cluster::disks::placement_file::Placement;
 use coreline_formats::ids::PartitionId;
-use coreline_io::{Runtime, TaskGroup, within};
+use coreline_io::{TaskGroup, within};
 use coreline_store::{PartitionSpec, Patience, StoreError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -18,7 +18,7 @@ use std::time::Duration;
 /// still learn of their new leaders.
 const PLACED_WITHIN: Duration = Duration::from_secs(1);
 
-impl<R: Runtime> ShardDisks<R> {
+impl ShardDisks {
     /// See [`coreline_store::LogStore::assign`].
     pub(super) fn assign(&self, spec: PartitionSpec) {
         let id = spec.id;

@@ -25,11 +25,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// Something that is done with each store of a shard, also with those that open later.
-pub(super) type Setup<R> = Rc<dyn Fn(&Rc<LogStore<R>>)>;
+pub(super) type Setup = Rc<dyn Fn(&Rc<LogStore>)>;
 
 /// A disk, as one shard uses it.
-pub(super) struct Slot<R: Runtime> {
-    pub(super) store: OnceCell<Rc<LogStore<R>>>,
+pub(super) struct Slot {
+    pub(super) store: OnceCell<Rc<LogStore>>,
     pub(super) alarm: Rc<Alarm>,
     opening: Rc<Semaphore>,
 }
@@ -61,8 +61,8 @@ pub enum Absence {
 }
 
 /// The stores of a shard with several disks, and the route of each of its partitions.
-pub struct ShardDisks<R: Runtime> {
-    pub(super) rt: R,
+pub struct ShardDisks {
+    pub(super) rt: Runtime,
     /// The disks of the node.
     pub disks: Arc<Disks>,
     /// The options of a store that has the whole shard.
@@ -71,8 +71,8 @@ pub struct ShardDisks<R: Runtime> {
     /// The disks that this shard probes and tidies for the whole node.
     pub(super) kept: Vec<u16>,
     /// One for each disk of the node.
-    pub(super) slots: Vec<Slot<R>>,
-    pub(super) setups: RefCell<Vec<Setup<R>>>,
+    pub(super) slots: Vec<Slot>,
+    pub(super) setups: RefCell<Vec<Setup>>,
     pub(super) cleaner: RefCell<Option<CleanerOptions>>,
     pub(super) routes: RefCell<IdMap<u16>>,
     pub(super) parked: RefCell<IdMap<Parked>>,
@@ -96,11 +96,11 @@ pub struct ShardDisks<R: Runtime> {
     pub changed: Rc<Notify>,
 }
 
-impl<R: Runtime> ShardDisks<R> {
+impl ShardDisks {
     /// Opens the stores that a shard needs from the start: those of its home disks, of disks on which it has a journal, and of
     /// the disks of its partitions. `homes` are those of all shards.
     pub(super) async fn open(
-        rt: &R,
+        rt: &Runtime,
         disks: &Arc<Disks>,
         options: StoreOptions,
         homes: &[Vec<u16>],
@@ -157,7 +157,7 @@ impl<R: Runtime> ShardDisks<R> {
     }
 
     /// Opens a store that gets one of `shares` equal parts of the shard's memory and open files.
-    async fn open_store(&self, disk: u16, shares: usize) -> Result<&Rc<LogStore<R>>, StoreError> {
+    async fn open_store(&self, disk: u16, shares: usize) -> Result<&Rc<LogStore>, StoreError> {
         let (slot, all) = (self.slot(disk), &self.options);
         let (alarm, changed) = (Rc::clone(&slot.alarm), Rc::clone(&self.changed));
         let on_failure = move || {
@@ -178,7 +178,7 @@ impl<R: Runtime> ShardDisks<R> {
     }
 
     /// Returns the store on a disk, which is opened if necessary. Returns `None` if the disk is offline, hangs or is full.
-    pub(super) async fn store_on(self: &Rc<Self>, disk: u16) -> Option<&Rc<LogStore<R>>> {
+    pub(super) async fn store_on(self: &Rc<Self>, disk: u16) -> Option<&Rc<LogStore>> {
         let slot = self.slot(disk);
         if slot.store.get().is_none() {
             let this = Rc::clone(self);
@@ -242,17 +242,17 @@ impl<R: Runtime> ShardDisks<R> {
         self.changed.notify_all();
     }
 
-    pub(super) fn slot(&self, disk: u16) -> &Slot<R> {
+    pub(super) fn slot(&self, disk: u16) -> &Slot {
         &self.slots[usize::from(disk)]
     }
 
     /// Returns the store on a disk that is online.
-    pub(super) fn live(&self, disk: u16) -> Option<&Rc<LogStore<R>>> {
+    pub(super) fn live(&self, disk: u16) -> Option<&Rc<LogStore>> {
         self.slot(disk).store.get().filter(|_| self.disks.dir(disk).is_online())
     }
 
     /// Returns the stores on the disks that are online.
-    pub(super) fn stores(&self) -> impl Iterator<Item = (u16, &Rc<LogStore<R>>)> {
+    pub(super) fn stores(&self) -> impl Iterator<Item = (u16, &Rc<LogStore>)> {
         (0..).zip(&self.slots).filter_map(|(disk, _)| Some((disk, self.live(disk)?)))
     }
 
@@ -273,7 +273,7 @@ impl<R: Runtime> ShardDisks<R> {
     }
 
     /// Returns the store on a disk, and its alarm, unless the disk is offline.
-    pub(super) fn routed(&self, disk: u16) -> Option<Routed<'_, R>> {
+    pub(super) fn routed(&self, disk: u16) -> Option<Routed<'_>> {
         Some((self.live(disk)?, Some(&self.slot(disk).alarm)))
     }
 
@@ -321,12 +321,12 @@ impl<R: Runtime> ShardDisks<R> {
     }
 }
 
-impl<R: Runtime> Routes<R> for ShardDisks<R> {
-    fn store_of(&self, id: PartitionId) -> Option<Routed<'_, R>> {
+impl Routes for ShardDisks {
+    fn store_of(&self, id: PartitionId) -> Option<Routed<'_>> {
         self.routed(self.route(id)?)
     }
 
-    fn store_for_appends(&self, id: PartitionId) -> Option<Routed<'_, R>> {
+    fn store_for_appends(&self, id: PartitionId) -> Option<Routed<'_>> {
         match self.switch.get().filter(|switch| switch.id == id) {
             Some(switch) => self.routed(switch.to),
             None => self.store_of(id),

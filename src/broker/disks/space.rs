@@ -1,6 +1,6 @@
 //! The free space of a disk.
 
-use coreline_io::{File, IoErrorKind, OpenOptions, Runtime};
+use coreline_io::{IoErrorKind, OpenOptions, Runtime};
 use std::path::Path;
 
 /// Free bytes with which a disk that was full has room again, although no write has succeeded since.
@@ -21,7 +21,7 @@ pub struct DiskSpace {
 
 /// Returns true if a disk that has refused writes accepts new data again. Free blocks alone do not prove that: the file
 /// system may lack inodes, or this user may have reached a quota. So a file is created and given space.
-pub(crate) async fn accepts_data<R: Runtime>(runtime: &R, directory: &Path) -> bool {
+pub(crate) async fn accepts_data(runtime: &Runtime, directory: &Path) -> bool {
     if disk_space(runtime, directory).await.is_none_or(|space| space.free_bytes < ROOM_BYTES) {
         return false;
     }
@@ -37,7 +37,7 @@ pub(crate) async fn accepts_data<R: Runtime>(runtime: &R, directory: &Path) -> b
 }
 
 /// Returns the space on the disk of a directory; `None` if the system does not report it.
-pub(crate) async fn disk_space<R: Runtime>(runtime: &R, directory: &Path) -> Option<DiskSpace> {
+pub(crate) async fn disk_space(runtime: &Runtime, directory: &Path) -> Option<DiskSpace> {
     let free_bytes = runtime.free_bytes(directory).await.ok()?;
     let size_bytes = runtime.total_bytes(directory).await.ok()?;
     Some(DiskSpace { free_bytes, size_bytes })

@@ -34,13 +34,13 @@ fn refuse<T>(message: String) -> Result<T, Refusal> {
     Err((ExitReason::DataDirectory, message))
 }
 
-pub(super) async fn has_journals<R: Runtime>(rt: &R, dir: &Path) -> bool {
+pub(super) async fn has_journals(rt: &Runtime, dir: &Path) -> bool {
     rt.list_dir(&dir.join("journal")).await.is_ok_and(|all| all.iter().any(|entry| entry.name.starts_with("shard-")))
 }
 
 /// Refuses a metadata directory without metadata beside log directories that are in use. Otherwise a single node would take a
 /// mount point whose disk is missing for a new node.
-pub(crate) async fn check_metadata_dir<R: Runtime>(rt: &R, config: &BrokerConfig) -> Result<(), Refusal> {
+pub(crate) async fn check_metadata_dir(rt: &Runtime, config: &BrokerConfig) -> Result<(), Refusal> {
     let has_metadata = async |dir: &Path| rt.list_dir(&dir.join(METADATA_DIRECTORY)).await.is_ok();
     if config.other_dirs().next().is_none() || has_metadata(&config.data_dir).await {
         return Ok(());
@@ -69,7 +69,7 @@ pub(crate) async fn check_metadata_dir<R: Runtime>(rt: &R, config: &BrokerConfig
 }
 
 /// Returns what a directory has of replicas, in words: the directory of a partition, or a journal that may have records.
-async fn trace_of_replicas<R: Runtime>(rt: &R, dir: &Path) -> Result<Option<String>, IoError> {
+async fn trace_of_replicas(rt: &Runtime, dir: &Path) -> Result<Option<String>, IoError> {
     let is_partition = |name: &str| name != METADATA_DIRECTORY && parse_directory(name).is_some();
     for entry in rt.list_dir(dir).await?.iter().filter(|entry| entry.is_dir && is_partition(&entry.name)) {
         // Any file counts. Retention may have left no segment, but the offsets must go on where they were.
@@ -90,7 +90,7 @@ async fn trace_of_replicas<R: Runtime>(rt: &R, dir: &Path) -> Result<Option<Stri
 
 /// Refuses to leave replicas behind in a metadata directory that is not in `log.dirs`. Without a record of placements, as on
 /// a node that had only this directory until now, nothing else would tell them from new, empty ones.
-async fn check_left_behind<R: Runtime>(rt: &R, config: &BrokerConfig, known: &[KnownDisk]) -> Result<(), Refusal> {
+async fn check_left_behind(rt: &Runtime, config: &BrokerConfig, known: &[KnownDisk]) -> Result<(), Refusal> {
     if config.log_dirs().contains(&config.data_dir) || known.iter().any(|disk| disk.id.is_nil()) {
         return Ok(());
     }
@@ -111,8 +111,8 @@ async fn check_left_behind<R: Runtime>(rt: &R, config: &BrokerConfig, known: &[K
 }
 
 /// Returns the disks of a node; `None` if it has only its metadata directory, and never had another.
-pub(crate) async fn probe<R: Runtime>(
-    rt: &R,
+pub(crate) async fn probe(
+    rt: &Runtime,
     config: &BrokerConfig,
     identity: &MetaProperties,
     fatal: FatalHandler,
@@ -172,7 +172,7 @@ fn not_locked(dir: &LogDir, error: &IoError) -> Refusal {
     }
 }
 
-async fn format_if_new<R: Runtime>(rt: &R, dir: &Path, identity: &MetaProperties) -> Result<(), Refusal> {
+async fn format_if_new(rt: &Runtime, dir: &Path, identity: &MetaProperties) -> Result<(), Refusal> {
     let path = dir.join(PROPERTIES);
     if !rt.read_file(&path).await.is_err_and(|error| error.kind == IoErrorKind::NotFound) {
         return Ok(());
@@ -186,12 +186,7 @@ async fn format_if_new<R: Runtime>(rt: &R, dir: &Path, identity: &MetaProperties
     formatted.await.or_else(|error| refuse(format!("failed to format the log directory {}: {error}", dir.display())))
 }
 
-async fn look_at<R: Runtime>(
-    rt: &R,
-    dir: &Path,
-    config: &BrokerConfig,
-    identity: &MetaProperties,
-) -> Result<Found, Refusal> {
+async fn look_at(rt: &Runtime, dir: &Path, config: &BrokerConfig, identity: &MetaProperties) -> Result<Found, Refusal> {
     if dir == config.data_dir {
         return Ok(Found::Formatted { id: Uuid::nil(), has_served: true });
     }
@@ -199,12 +194,7 @@ async fn look_at<R: Runtime>(
     within(rt, RESPONSE_MAX, look_inside(rt, dir, config, identity)).await.unwrap_or_else(hangs)
 }
 
-async fn look_inside<R: Runtime>(
-    rt: &R,
-    dir: &Path,
-    config: &BrokerConfig,
-    own: &MetaProperties,
-) -> Result<Found, Refusal> {
+async fn look_inside(rt: &Runtime, dir: &Path, config: &BrokerConfig, own: &MetaProperties) -> Result<Found, Refusal> {
     let path = dir.join(PROPERTIES);
     let file = match rt.read_file(&path).await {
         Ok(file) => file,
@@ -248,7 +238,6 @@ async fn look_inside<R: Runtime>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_io::Disk;
     use coreline_io::sim::{SimOptions, SimWorld};
 
     #[test]

@@ -40,8 +40,8 @@ const REFUSED: &str = "journal/refused";
 /// For each partition of the node, the disks that have a directory with its name.
 type Listing = IdMap<SmallVec<u16, 4>>;
 
-struct Locator<'a, R> {
-    rt: &'a R,
+struct Locator<'a> {
+    rt: &'a Runtime,
     disks: &'a Arc<Disks>,
     image: &'a ClusterImage,
     node: BrokerId,
@@ -51,8 +51,8 @@ struct Locator<'a, R> {
 
 /// See the [module](self). `spec_of` returns the spec of a partition that is on this node. With `drains_all`, the journals of
 /// all disks are emptied, because the number of shards changes.
-pub(crate) async fn locate<R: Runtime>(
-    rt: &R,
+pub(crate) async fn locate(
+    rt: &Runtime,
     disks: &Arc<Disks>,
     (image, node): (&ClusterImage, BrokerId),
     (options, spec_of): (&StoreOptions, &dyn Fn(PartitionId) -> Option<PartitionSpec>),
@@ -110,7 +110,7 @@ pub(crate) async fn locate<R: Runtime>(
     }
 }
 
-impl<R: Runtime> Locator<'_, R> {
+impl Locator<'_> {
     fn is_here(&self, id: PartitionId) -> bool {
         self.image.partition(id).is_some_and(|partition| partition.is_on(self.node))
     }

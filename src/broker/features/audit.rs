@@ -31,17 +31,17 @@ const OTHERS_WITHIN: Duration = Duration::from_secs(1);
 const LOOK_AGAIN: Duration = Duration::from_millis(2);
 
 /// The way from this node to the topic.
-struct ToLeader<R: Runtime> {
-    runtime: R,
+struct ToLeader {
+    runtime: Runtime,
     controller: ControllerHandle,
-    peers: Rc<Peers<R>>,
+    peers: Rc<Peers>,
     /// `None` on a dedicated controller.
-    shard: Option<Rc<Shard<R>>>,
+    shard: Option<Rc<Shard>>,
 }
 
 /// Awaits `serving`, which serves the clients of a shard, and then the last events. Any shard may have the topic's partition,
 /// so none closes its log before they are written.
-pub(crate) async fn around<R: Runtime>(shard: &Rc<Shard<R>>, serving: impl Future<Output = ()>) {
+pub(crate) async fn around(shard: &Rc<Shard>, serving: impl Future<Output = ()>) {
     let Some(log) = shard.audit.as_ref().map(|audit| audit.log().clone()) else { return serving.await };
     let (stop, stopped) = oneshot::<()>();
     if shard.id == ShardId::last(shard.shards) {
@@ -66,34 +66,32 @@ pub(crate) async fn around<R: Runtime>(shard: &Rc<Shard<R>>, serving: impl Futur
 }
 
 /// Waits until the events from before the shutdown are written. The broker must not hand over its partitions earlier.
-pub(crate) async fn flushed<R: Runtime>(runtime: &R, log: Option<AuditLog>) {
+pub(crate) async fn flushed(runtime: &Runtime, log: Option<AuditLog>) {
     if let Some(log) = log {
         wait_until(runtime, OTHERS_WITHIN, || log.is_flushed()).await;
     }
 }
 
 /// Writes the events of a dedicated controller until `stopped` is ready. `peers` lead to the brokers.
-pub(crate) async fn run_on_controller<R: Runtime>(
-    (runtime, config, jobs): (&R, &BrokerConfig, &Jobs),
+pub(crate) async fn run_on_controller(
+    (runtime, config, jobs): (&Runtime, &BrokerConfig, &Jobs),
     log: AuditLog,
-    (controller, peers): (ControllerHandle, Rc<Peers<R>>),
+    (controller, peers): (ControllerHandle, Rc<Peers>),
     stopped: impl Future<Output = ()>,
 ) {
     let destination = ToLeader { runtime: runtime.clone(), controller, peers, shard: None };
     Writer::new(log, destination, config, jobs).run(stopped, std::future::ready(())).await;
 }
 
-async fn wait_until<R: Runtime>(runtime: &R, within: Duration, is_true: impl Fn() -> bool) {
+async fn wait_until(runtime: &Runtime, within: Duration, is_true: impl Fn() -> bool) {
     let until = runtime.now().plus(within);
     while !is_true() && runtime.now() < until {
         runtime.sleep(LOOK_AGAIN).await;
     }
 }
 
-impl<R: Runtime> Destination for ToLeader<R> {
-    type Runtime = R;
-
-    fn runtime(&self) -> &R {
+impl Destination for ToLeader {
+    fn runtime(&self) -> &Runtime {
         &self.runtime
     }
 
@@ -120,7 +118,7 @@ impl<R: Runtime> Destination for ToLeader<R> {
     }
 }
 
-impl<R: Runtime> ToLeader<R> {
+impl ToLeader {
     async fn send(&self, to: &Endpoint, batch: Bytes) -> Result<(), String> {
         let partition = PartitionProduceData::default().with_records(Some(batch));
         let topic =

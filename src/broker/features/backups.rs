@@ -29,7 +29,7 @@ use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::backup::{BackupCallRequest, BackupCallResponse};
 use coreline_host::ShardCall;
-use coreline_io::{Runtime, within};
+use coreline_io::within;
 use coreline_jobs::Kind;
 use coreline_monitoring::metrics::Family;
 use coreline_security::Resource;
@@ -51,20 +51,20 @@ const COMMIT_POLLS: u32 = 1000;
 const COMMIT_POLL: Duration = Duration::from_millis(1);
 
 /// The backups of one shard. Lives as long as the shard.
-struct Backups<R: Runtime> {
-    shard: Rc<Shard<R>>,
+struct Backups {
+    shard: Rc<Shard>,
     /// `None` without a store that may be written.
-    brokers: Option<Rc<Brokers<R>>>,
+    brokers: Option<Rc<Brokers>>,
     /// `None` while backups are disabled.
-    tasks: RefCell<Option<Rc<Tasks<R>>>>,
+    tasks: RefCell<Option<Rc<Tasks>>>,
     /// The last request for a backup, which its sender repeats until that is complete.
     audited: Cell<Option<Inquiry>>,
 }
 
 /// What runs for one schedule.
-struct Tasks<R: Runtime> {
-    driver: Driver<R>,
-    watcher: Watcher<R>,
+struct Tasks {
+    driver: Driver,
+    watcher: Watcher,
 }
 
 /// One step of a backup, for all shards of a node.
@@ -89,7 +89,7 @@ impl ShardCall for Ask {
     }
 }
 
-pub(super) fn plug<R: Runtime>(host: &ShardHost<R>, transactions: &Rc<Transactions<R>>) -> Rc<dyn Feature<R>> {
+pub(super) fn plug(host: &ShardHost, transactions: &Rc<Transactions>) -> Rc<dyn Feature> {
     let shard = Rc::clone(&host.shard);
     let brokers = shard.store.tiers().filter(|tiers| !tiers.is_rehearsal()).map(|tiers| {
         let logs = Logs { shard: Rc::clone(&shard), transactions: Rc::clone(transactions), tiers: Rc::clone(&tiers) };
@@ -108,13 +108,13 @@ fn schedule_of(config: &BrokerConfig, image: &ClusterImage) -> Option<Schedule> 
 }
 
 /// The last shard of a broker takes or watches the backups, because shard 0 has the controller.
-fn is_last<R: Runtime>(shard: &Shard<R>) -> bool {
+fn is_last(shard: &Shard) -> bool {
     usize::from(shard.id.0) + 1 == shard.shards
 }
 
-impl<R: Runtime> Backups<R> {
+impl Backups {
     /// Returns the brokers while this shard takes part in backups.
-    fn enabled(&self) -> Option<&Rc<Brokers<R>>> {
+    fn enabled(&self) -> Option<&Rc<Brokers>> {
         self.brokers.as_ref().filter(|_| self.tasks.borrow().is_some())
     }
 
@@ -146,7 +146,7 @@ impl<R: Runtime> Backups<R> {
         }
     }
 
-    async fn run(&self, brokers: &Rc<Brokers<R>>, schedule: Option<Schedule>) {
+    async fn run(&self, brokers: &Rc<Brokers>, schedule: Option<Schedule>) {
         // As after a restart, nothing is known about what the kept backups will need.
         brokers.tiers.hold(Holds::ALL);
         let (runtime, archive) = (&self.shard.runtime, Archive::new(brokers.tiers.store()));
@@ -176,7 +176,7 @@ impl<R: Runtime> Backups<R> {
     }
 }
 
-impl<R: Runtime> Feature<R> for Backups<R> {
+impl Feature for Backups {
     fn begin_serving(self: Rc<Self>, _: &RequestMemory) {
         Rc::clone(&self.shard).spawn_until_shutdown("backups", async move {
             let expiring = async {
@@ -194,7 +194,7 @@ impl<R: Runtime> Feature<R> for Backups<R> {
 
     fn handle<'a>(
         self: Rc<Self>,
-        feature_trait::Call { codec, context, .. }: feature_trait::Call<'a, R>,
+        feature_trait::Call { codec, context, .. }: feature_trait::Call<'a>,
     ) -> LocalBoxFuture<'a, Result<Response, Close>> {
         Box::pin(async move {
             let BackupCallRequest { payload } = codec.decode().await?;
@@ -245,7 +245,7 @@ impl<R: Runtime> Feature<R> for Backups<R> {
         })
     }
 
-    fn report<'a>(&'a self, report: &'a mut ShardReport, _: &'a Steps<'a, R>) -> LocalBoxFuture<'a, ()> {
+    fn report<'a>(&'a self, report: &'a mut ShardReport, _: &'a Steps<'a>) -> LocalBoxFuture<'a, ()> {
         if let Some(age) = self.tasks.borrow().as_ref().and_then(|tasks| tasks.driver.age().or(tasks.watcher.age())) {
             report.samples.real(Family::BackupAge, age.as_secs_f64());
             if let Some(schedule) = schedule_of(&self.shard.config, &self.shard.image()) {
@@ -265,13 +265,13 @@ fn disabled() -> Report {
     Report::failed(format!("{INTERVAL} or {URL} is not set on all brokers"))
 }
 
-struct Brokers<R: Runtime> {
-    shard: Rc<Shard<R>>,
-    tiers: Rc<Tiers<R>>,
-    worker: Worker<R>,
+struct Brokers {
+    shard: Rc<Shard>,
+    tiers: Rc<Tiers>,
+    worker: Worker,
 }
 
-impl<R: Runtime> Brokers<R> {
+impl Brokers {
     async fn call_shards(&self, call: Call) -> Report {
         let call = Arc::new(call);
         let of_shard = async |to: ShardId| {
@@ -300,7 +300,7 @@ impl<R: Runtime> Brokers<R> {
     }
 }
 
-impl<R: Runtime> Cluster for Brokers<R> {
+impl Cluster for Brokers {
     fn image(&self) -> Arc<ClusterImage> {
         self.shard.image()
     }
@@ -329,19 +329,19 @@ impl<R: Runtime> Cluster for Brokers<R> {
     }
 }
 
-struct Logs<R: Runtime> {
-    shard: Rc<Shard<R>>,
-    transactions: Rc<Transactions<R>>,
-    tiers: Rc<Tiers<R>>,
+struct Logs {
+    shard: Rc<Shard>,
+    transactions: Rc<Transactions>,
+    tiers: Rc<Tiers>,
 }
 
-impl<R: Runtime> Logs<R> {
+impl Logs {
     fn check_lease(&self, id: PartitionId) -> Result<(), String> {
         if self.shard.is_in_doubt(id) { Err(IN_DOUBT.to_owned()) } else { Ok(()) }
     }
 }
 
-impl<R: Runtime> Local for Logs<R> {
+impl Local for Logs {
     fn image(&self) -> Arc<ClusterImage> {
         self.shard.image()
     }

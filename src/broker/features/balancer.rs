@@ -20,17 +20,16 @@ use coreline_cluster::settings::dynamic_values;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::replica_loads::{DiskMoveRow, DiskRow};
-use coreline_io::Runtime;
 use coreline_monitoring::metrics::{Family, Value};
 use futures_util::future::LocalBoxFuture;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
+pub(super) fn plug(host: &Rc<ShardHost>) -> Rc<dyn Feature> {
     Rc::new(Balancer::new(Rc::clone(host)))
 }
 
-impl<R: Runtime> Feature<R> for Balancer<ShardHost<R>> {
+impl Feature for Balancer<ShardHost> {
     fn apis(&self) -> &'static [(ApiKey, Waits)] {
         &[
             (ApiKey::DescribeBalance, Waits::Seconds),
@@ -46,7 +45,7 @@ impl<R: Runtime> Feature<R> for Balancer<ShardHost<R>> {
 
     fn handle<'a>(
         self: Rc<Self>,
-        Call { codec, context, .. }: Call<'a, R>,
+        Call { codec, context, .. }: Call<'a>,
     ) -> LocalBoxFuture<'a, Result<Response, Close>> {
         Box::pin(async move {
             let (host, rights) = (self.host(), &context.rights);
@@ -69,7 +68,7 @@ impl<R: Runtime> Feature<R> for Balancer<ShardHost<R>> {
         call.answer(async move |call: BalancerCall| self.serve(call).await)
     }
 
-    fn report<'a>(&'a self, report: &'a mut ShardReport, _: &'a Steps<'a, R>) -> LocalBoxFuture<'a, ()> {
+    fn report<'a>(&'a self, report: &'a mut ShardReport, _: &'a Steps<'a>) -> LocalBoxFuture<'a, ()> {
         if let Some(figures) = self.figures() {
             let samples = &mut report.samples;
             for (state, count) in figures.moves {
@@ -87,7 +86,7 @@ impl<R: Runtime> Feature<R> for Balancer<ShardHost<R>> {
     }
 }
 
-impl<R: Runtime> BalancerHost for ShardHost<R> {
+impl BalancerHost for ShardHost {
     async fn sample(&self) -> BTreeMap<TopicId, TopicSample> {
         let shard = &self.shard;
         let (image, me, disks) = (shard.image(), shard.node_id(), shard.store.several().map(|own| &own.disks));

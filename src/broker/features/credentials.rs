@@ -13,7 +13,7 @@ use crate::security::password_guard::PasswordCounts;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::credential_encryption::{Census, Credential, credentials, dissenters};
 use coreline_formats::ids::BrokerId;
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use coreline_jobs::Kind;
 use coreline_monitoring::metrics::{Family, Value};
 use coreline_security::keyring::{KEY, KeyIds, OLD_KEYS};
@@ -61,16 +61,16 @@ fn trouble(image: &ClusterImage, node: BrokerId, keys: &KeyIds, census: Census) 
 }
 
 /// Only the first shard of a broker does anything.
-struct Credentials<R: Runtime> {
-    shard: Rc<Shard<R>>,
+struct Credentials {
+    shard: Rc<Shard>,
     census: Cell<Census>,
 }
 
-pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
+pub(super) fn plug(host: &Rc<ShardHost>) -> Rc<dyn Feature> {
     Rc::new(Credentials { shard: Rc::clone(&host.shard), census: Cell::default() })
 }
 
-impl<R: Runtime> Feature<R> for Credentials<R> {
+impl Feature for Credentials {
     fn begin_serving(self: Rc<Self>, _: &RequestMemory) {
         if self.shard.id.0 == 0 && !self.shard.config.store_uses().is_empty() {
             let shard = Rc::clone(&self.shard);
@@ -90,7 +90,7 @@ impl<R: Runtime> Feature<R> for Credentials<R> {
         }
     }
 
-    fn report<'a>(&'a self, report: &'a mut ShardReport, _: &'a Steps<'a, R>) -> LocalBoxFuture<'a, ()> {
+    fn report<'a>(&'a self, report: &'a mut ShardReport, _: &'a Steps<'a>) -> LocalBoxFuture<'a, ()> {
         if self.shard.id.0 == 0 {
             let Census { plain, active_key, old_key, unreadable, .. } = self.census.get();
             let states =
@@ -120,7 +120,7 @@ impl<R: Runtime> Feature<R> for Credentials<R> {
     }
 }
 
-impl<R: Runtime> Credentials<R> {
+impl Credentials {
     async fn run(&self) {
         let (shard, keys) = (&self.shard, self.shard.config.credential_keys.ids());
         let (job, mut logged) = (shard.jobs.track(Kind::Credentials, "").with_patience(PATIENCE), None);

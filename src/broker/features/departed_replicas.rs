@@ -23,7 +23,6 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_formats::log::journal::salvage::LogEnd;
 use coreline_host::ShardCall;
-use coreline_io::Runtime;
 use coreline_jobs::{Job, Kind};
 use coreline_shards::ShardId;
 use coreline_store::LoadHold;
@@ -70,17 +69,17 @@ type Search = (BTreeMap<PartitionId, Leftovers>, BTreeMap<PartitionId, String>);
 /// A partition that no shard may load from a disk.
 type Hold = (PartitionId, u16, Arc<LoadHold>);
 
-struct Departures<R: Runtime> {
-    shard: Rc<Shard<R>>,
+struct Departures {
+    shard: Rc<Shard>,
     /// The departures about which this process can do no more.
     finished: RefCell<BTreeSet<Departure>>,
 }
 
-pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
+pub(super) fn plug(host: &Rc<ShardHost>) -> Rc<dyn Feature> {
     Rc::new(Departures { shard: Rc::clone(&host.shard), finished: RefCell::default() })
 }
 
-impl<R: Runtime> Feature<R> for Departures<R> {
+impl Feature for Departures {
     fn begin_serving(self: Rc<Self>, _: &RequestMemory) {
         if self.shard.id.0 == 0 {
             Rc::clone(&self.shard).spawn_until_shutdown("free moved replicas", async move { self.run().await });
@@ -96,7 +95,7 @@ impl<R: Runtime> Feature<R> for Departures<R> {
     }
 }
 
-impl<R: Runtime> Departures<R> {
+impl Departures {
     async fn take(&self, step: Step) -> <Step as ShardCall>::Reply {
         let (store, mut found) = (&self.shard.store, Vec::new());
         match step {

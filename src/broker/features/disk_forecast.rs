@@ -8,7 +8,6 @@ use crate::disks::growth::Growth;
 use crate::metrics::{FeatureReport, ShardReport, Steps};
 use crate::net::request_memory::RequestMemory;
 use coreline_host::Metrics;
-use coreline_io::Runtime;
 use coreline_monitoring::metrics::{Family, Page};
 use futures_util::future::LocalBoxFuture;
 use std::cell::RefCell;
@@ -37,29 +36,29 @@ impl Metrics for FullIn {
     }
 }
 
-struct Forecast<R: Runtime> {
-    shard: Rc<Shard<R>>,
+struct Forecast {
+    shard: Rc<Shard>,
     last: RefCell<FullIn>,
 }
 
-pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
+pub(super) fn plug(host: &Rc<ShardHost>) -> Rc<dyn Feature> {
     Rc::new(Forecast { shard: Rc::clone(&host.shard), last: RefCell::default() })
 }
 
-impl<R: Runtime> Feature<R> for Forecast<R> {
+impl Feature for Forecast {
     fn begin_serving(self: Rc<Self>, _: &RequestMemory) {
         if self.shard.id.0 == 0 {
             Rc::clone(&self.shard).spawn_until_shutdown("disk forecast", async move { self.run().await });
         }
     }
 
-    fn report<'a>(&'a self, report: &'a mut ShardReport, _: &'a Steps<'a, R>) -> LocalBoxFuture<'a, ()> {
+    fn report<'a>(&'a self, report: &'a mut ShardReport, _: &'a Steps<'a>) -> LocalBoxFuture<'a, ()> {
         report.features.push(FeatureReport::new(self.last.borrow().clone()));
         Box::pin(std::future::ready(()))
     }
 }
 
-impl<R: Runtime> Forecast<R> {
+impl Forecast {
     async fn run(&self) {
         // For each disk, also the sizes from when its warning began.
         let (shard, mut disks) = (&self.shard, BTreeMap::<u16, (Growth, Option<Sizes>)>::new());

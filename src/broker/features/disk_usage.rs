@@ -5,12 +5,11 @@ use crate::disks::absolute;
 use crate::disks::space::{DiskSpace, disk_space};
 use coreline_cluster::controller::TopicImage;
 use coreline_formats::ids::PartitionId;
-use coreline_io::Runtime;
 use coreline_shards::ShardId;
 
 /// Returns some of the replicas of a topic on this broker, each with its size on the disk.
-pub(super) async fn replicas<R: Runtime>(
-    shard: &Shard<R>,
+pub(super) async fn replicas(
+    shard: &Shard,
     topic: &TopicImage,
     is_wanted: impl Fn(PartitionId) -> bool,
 ) -> Vec<(PartitionId, u64)> {
@@ -27,7 +26,7 @@ pub(super) async fn replicas<R: Runtime>(
 }
 
 /// Returns the number, the name and the space of each log directory whose space is known.
-pub(super) async fn disks<R: Runtime>(shard: &Shard<R>) -> Vec<(u16, String, DiskSpace)> {
+pub(super) async fn disks(shard: &Shard) -> Vec<(u16, String, DiskSpace)> {
     if let Some(own) = shard.store.several() {
         return own.disks.online().filter_map(|(disk, dir)| Some((disk, dir.name.clone(), dir.space()?))).collect();
     }

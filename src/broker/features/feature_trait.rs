@@ -8,7 +8,6 @@ use crate::net::{Close, RequestContext, Responded, Session};
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::ApiKey;
-use coreline_io::Runtime;
 use coreline_shards::ShardId;
 use futures_util::future::LocalBoxFuture;
 use std::rc::Rc;
@@ -24,14 +23,14 @@ pub(crate) enum Waits {
 }
 
 /// A request for a feature.
-pub(crate) struct Call<'a, R: Runtime> {
-    pub(crate) codec: &'a Codec<'a, R>,
+pub(crate) struct Call<'a> {
+    pub(crate) codec: &'a Codec<'a>,
     pub(crate) context: &'a RequestContext,
     pub(crate) memory: &'a Reservation,
 }
 
 /// One shard's part of a feature. It implements only the methods that it needs.
-pub(crate) trait Feature<R: Runtime> {
+pub(crate) trait Feature {
     /// Starts background work. Called once, before the first connection is accepted.
     fn begin_serving(self: Rc<Self>, _requests: &RequestMemory) {}
 
@@ -46,7 +45,7 @@ pub(crate) trait Feature<R: Runtime> {
     }
 
     /// Handles a request of one of them.
-    fn handle<'a>(self: Rc<Self>, call: Call<'a, R>) -> LocalBoxFuture<'a, Result<Response, Close>> {
+    fn handle<'a>(self: Rc<Self>, call: Call<'a>) -> LocalBoxFuture<'a, Result<Response, Close>> {
         unreachable!("{:?} has no handler", call.context.request.api.key)
     }
 
@@ -66,7 +65,7 @@ pub(crate) trait Feature<R: Runtime> {
     }
 
     /// Adds its metrics to the report of the shard.
-    fn report<'a>(&'a self, _report: &'a mut ShardReport, _steps: &'a Steps<'a, R>) -> LocalBoxFuture<'a, ()> {
+    fn report<'a>(&'a self, _report: &'a mut ShardReport, _steps: &'a Steps<'a>) -> LocalBoxFuture<'a, ()> {
         Box::pin(std::future::ready(()))
     }
 

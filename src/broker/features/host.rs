@@ -21,16 +21,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A shard, as its features see it.
-pub(super) struct ShardHost<R: Runtime> {
-    pub(super) shard: Rc<Shard<R>>,
-    pub(super) groups: Rc<Groups<R>>,
+pub(super) struct ShardHost {
+    pub(super) shard: Rc<Shard>,
+    pub(super) groups: Rc<Groups>,
     pub(super) oldest: coreline_usage::OldestRecords,
 }
 
-impl<R: Runtime> Host for ShardHost<R> {
-    type Runtime = R;
-
-    fn runtime(&self) -> &R {
+impl Host for ShardHost {
+    fn runtime(&self) -> &Runtime {
         &self.shard.runtime
     }
 
@@ -116,8 +114,8 @@ impl<R: Runtime> Host for ShardHost<R> {
 
 /// Appends a batch to a partition that this broker leads, on any shard, and waits for the in-sync replicas. `check` gets the
 /// metadata by which the batch is routed.
-pub(super) async fn append_as_leader<R: Runtime>(
-    shard: &Shard<R>,
+pub(super) async fn append_as_leader(
+    shard: &Shard,
     id: PartitionId,
     batch: Bytes,
     within: Duration,
@@ -151,7 +149,7 @@ impl From<crate::peers::PeerError> for NoResponse {
     }
 }
 
-impl<R: Runtime> LogHost for ShardHost<R> {
+impl LogHost for ShardHost {
     fn end_offsets(&self, id: PartitionId) -> Option<EndOffsets> {
         self.shard.store.log(id).end_offsets()
     }

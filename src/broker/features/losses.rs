@@ -7,7 +7,6 @@ use crate::net::request_memory::RequestMemory;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::partition_names::in_words;
 use coreline_formats::ids::{Offset, PartitionId};
-use coreline_io::Runtime;
 use coreline_io::{Monotonic, within};
 use coreline_jobs::{Job, Kind};
 use std::cell::Cell;
@@ -20,17 +19,17 @@ const INTERVAL: Duration = Duration::from_secs(60);
 /// How long an unclean election is reported.
 const REPORTED_FOR: Duration = Duration::from_secs(24 * 3600);
 
-struct Losses<R: Runtime> {
-    shard: Rc<Shard<R>>,
+struct Losses {
+    shard: Rc<Shard>,
     /// The metadata from before this broker could be elected.
     first: Cell<Option<Arc<ClusterImage>>>,
 }
 
-pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
+pub(super) fn plug(host: &Rc<ShardHost>) -> Rc<dyn Feature> {
     Rc::new(Losses { shard: Rc::clone(&host.shard), first: Cell::new(Some(host.shard.image())) })
 }
 
-impl<R: Runtime> Feature<R> for Losses<R> {
+impl Feature for Losses {
     fn begin_serving(self: Rc<Self>, _: &RequestMemory) {
         let shard = &self.shard;
         shard.spawn_until_shutdown("hanging transactions", watch_transactions(Rc::clone(shard)));
@@ -40,7 +39,7 @@ impl<R: Runtime> Feature<R> for Losses<R> {
     }
 }
 
-async fn watch_transactions<R: Runtime>(shard: Rc<Shard<R>>) {
+async fn watch_transactions(shard: Rc<Shard>) {
     let patience =
         Duration::from_millis(shard.config.integer("transaction.max.timeout.ms").unsigned_abs()) + INTERVAL * 2;
     let mut jobs: BTreeMap<(PartitionId, Offset), Job> = BTreeMap::new();
@@ -61,7 +60,7 @@ async fn watch_transactions<R: Runtime>(shard: Rc<Shard<R>>) {
     }
 }
 
-async fn watch_elections<R: Runtime>(shard: Rc<Shard<R>>, mut before: Arc<ClusterImage>) {
+async fn watch_elections(shard: Rc<Shard>, mut before: Arc<ClusterImage>) {
     let mut elected: BTreeMap<PartitionId, Monotonic> = BTreeMap::new();
     loop {
         let (image, now, count) = (shard.image(), shard.runtime.now(), elected.len());

@@ -18,7 +18,6 @@ use coreline_formats::log::schema_ids::KnownSchemas;
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::source_versions::SourceVersions;
 use coreline_host::NoResponse;
-use coreline_io::Runtime;
 use coreline_mirror::driver::{Caller, MirrorCall, Mirrors, StatesCall};
 use coreline_mirror::handlers::{alter_mirror, describe_mirror};
 use coreline_mirror::host::{Connection, Connections, FetchFailure, MirrorHost};
@@ -33,11 +32,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
+pub(super) fn plug(host: &Rc<ShardHost>) -> Rc<dyn Feature> {
     Mirrors::new(Rc::clone(host))
 }
 
-impl<R: Runtime> Feature<R> for Mirrors<ShardHost<R>> {
+impl Feature for Mirrors<ShardHost> {
     fn begin_serving(self: Rc<Self>, requests: &RequestMemory) {
         let requests = requests.clone();
         Self::begin_serving(&self, Box::new(move |bytes| Box::new(requests.reserve_small(bytes))));
@@ -49,7 +48,7 @@ impl<R: Runtime> Feature<R> for Mirrors<ShardHost<R>> {
 
     fn handle<'a>(
         self: Rc<Self>,
-        Call { codec, context, .. }: Call<'a, R>,
+        Call { codec, context, .. }: Call<'a>,
     ) -> LocalBoxFuture<'a, Result<Response, Close>> {
         Box::pin(async move {
             let rights = &context.rights;
@@ -72,15 +71,15 @@ impl<R: Runtime> Feature<R> for Mirrors<ShardHost<R>> {
         call.answer(async move |call: MirrorCall| self.serve(call).await)
     }
 
-    fn report<'a>(&'a self, report: &'a mut ShardReport, steps: &'a Steps<'a, R>) -> LocalBoxFuture<'a, ()> {
+    fn report<'a>(&'a self, report: &'a mut ShardReport, steps: &'a Steps<'a>) -> LocalBoxFuture<'a, ()> {
         Box::pin(async { report.features.push(FeatureReport::new(self.report(&async || steps.pause().await).await)) })
     }
 }
 
-impl<R: Runtime> MirrorHost for ShardHost<R> {
-    type Connections = Source<R>;
+impl MirrorHost for ShardHost {
+    type Connections = Source;
 
-    fn connections(&self, security: ClientSecurity, client_id: String) -> Source<R> {
+    fn connections(&self, security: ClientSecurity, client_id: String) -> Source {
         let is_rehearsal = production_of(&self.shard.image().cluster_id).is_some();
         let connect = || Peers::foreign(self.shard.runtime.clone(), self.shard.helpers.clone(), security, client_id);
         Source((!is_rehearsal).then(connect))
@@ -112,7 +111,7 @@ impl<R: Runtime> MirrorHost for ShardHost<R> {
         id: PartitionId,
         batches: MirroredBatches,
         now_ms: i64,
-    ) -> impl Future<Output = Result<Appended, AppendError>> + use<R> {
+    ) -> impl Future<Output = Result<Appended, AppendError>> + use<> {
         let append = Append::mirrored(batches, AppendOrigin { acks: Acks::Local, now_ms });
         self.shard.store.log(id).append(append).map_ok(|(appended, _)| appended)
     }
@@ -157,18 +156,18 @@ impl<R: Runtime> MirrorHost for ShardHost<R> {
 }
 
 /// The connections to the source of a mirror. A rehearsal has none: it has the credentials of production, and must not use them.
-pub(super) struct Source<R: Runtime>(Option<Rc<Peers<R>>>);
+pub(super) struct Source(Option<Rc<Peers>>);
 
-impl<R: Runtime> Source<R> {
-    fn peers(&self) -> Result<&Rc<Peers<R>>, NoResponse> {
+impl Source {
+    fn peers(&self) -> Result<&Rc<Peers>, NoResponse> {
         self.0
             .as_ref()
             .ok_or_else(|| NoResponse("this cluster is a rehearsal, which contacts no other cluster".to_owned()))
     }
 }
 
-impl<R: Runtime> Connections for Source<R> {
-    type Own = peers::Connection<R>;
+impl Connections for Source {
+    type Own = peers::Connection;
 
     async fn versions(&self, to: &Endpoint, timeout: Duration) -> Result<Rc<SourceVersions>, NoResponse> {
         Ok(self.peers()?.source_versions(to, timeout).await?)
@@ -189,7 +188,7 @@ impl<R: Runtime> Connections for Source<R> {
     }
 }
 
-impl<R: Runtime> Connection for peers::Connection<R> {
+impl Connection for peers::Connection {
     fn versions(&self) -> Rc<SourceVersions> {
         self.source_versions()
     }

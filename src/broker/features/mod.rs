@@ -33,23 +33,22 @@ use crate::coordinator::groups::Groups;
 use crate::coordinator::transactions::Transactions;
 use crate::cores::messages::FeatureMessage;
 use coreline_formats::protocol::ApiKey;
-use coreline_io::Runtime;
 use coreline_share_groups::driver::Shares;
 use host::ShardHost;
 use std::rc::Rc;
 
 /// The features of one shard. Lives as long as the shard.
-pub(crate) struct Features<R: Runtime>(Vec<Rc<dyn Feature<R>>>);
+pub(crate) struct Features(Vec<Rc<dyn Feature>>);
 
-impl<R: Runtime> std::fmt::Debug for Features<R> {
+impl std::fmt::Debug for Features {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Features").field(&self.0.len()).finish()
     }
 }
 
-impl<R: Runtime> Features<R> {
+impl Features {
     /// Creates them. Call this once per shard: some subscribe to events of the store.
-    pub(crate) fn start(shard: &Rc<Shard<R>>, groups: &Rc<Groups<R>>, transactions: &Rc<Transactions<R>>) -> Self {
+    pub(crate) fn start(shard: &Rc<Shard>, groups: &Rc<Groups>, transactions: &Rc<Transactions>) -> Self {
         let host =
             Rc::new(ShardHost { shard: Rc::clone(shard), groups: Rc::clone(groups), oldest: Default::default() });
         let shares = Shares::start(&host);
@@ -75,17 +74,17 @@ impl<R: Runtime> Features<R> {
     }
 
     /// Returns all of them.
-    pub(crate) fn all(&self) -> impl Iterator<Item = &Rc<dyn Feature<R>>> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Rc<dyn Feature>> {
         self.0.iter()
     }
 
     /// Returns the feature that serves an API.
-    pub(crate) fn serving(&self, api: ApiKey) -> Option<(&Rc<dyn Feature<R>>, Waits)> {
+    pub(crate) fn serving(&self, api: ApiKey) -> Option<(&Rc<dyn Feature>, Waits)> {
         self.all().find_map(|feature| Some((feature, feature.apis().iter().find(|(key, _)| *key == api)?.1)))
     }
 
     /// Returns the feature to which a message of another shard belongs.
-    pub(crate) fn taking(&self, message: &FeatureMessage) -> Rc<dyn Feature<R>> {
+    pub(crate) fn taking(&self, message: &FeatureMessage) -> Rc<dyn Feature> {
         Rc::clone(self.all().find(|feature| feature.takes(message)).expect("all shards have the same features"))
     }
 }

@@ -8,7 +8,6 @@ use crate::metrics::{FeatureReport, ShardReport, Steps};
 use crate::net::request_memory::RequestMemory;
 use crate::producer_id_throttle::Askers;
 use coreline_host::{Metrics, ShardCall};
-use coreline_io::Runtime;
 use coreline_monitoring::metrics::{Family, Page};
 use coreline_shards::ShardId;
 use futures_util::future::LocalBoxFuture;
@@ -41,13 +40,13 @@ impl Metrics for Counts {
     }
 }
 
-struct ProducerLimit<R: Runtime>(Rc<Shard<R>>);
+struct ProducerLimit(Rc<Shard>);
 
-pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
+pub(super) fn plug(host: &Rc<ShardHost>) -> Rc<dyn Feature> {
     Rc::new(ProducerLimit(Rc::clone(&host.shard)))
 }
 
-impl<R: Runtime> Feature<R> for ProducerLimit<R> {
+impl Feature for ProducerLimit {
     fn begin_serving(self: Rc<Self>, _: &RequestMemory) {
         if self.0.id.0 == 0 {
             self.0.spawn_until_shutdown("count producers", watch(Rc::clone(&self.0)));
@@ -65,14 +64,14 @@ impl<R: Runtime> Feature<R> for ProducerLimit<R> {
         })
     }
 
-    fn report<'a>(&'a self, report: &'a mut ShardReport, _: &'a Steps<'a, R>) -> LocalBoxFuture<'a, ()> {
+    fn report<'a>(&'a self, report: &'a mut ShardReport, _: &'a Steps<'a>) -> LocalBoxFuture<'a, ()> {
         let counts = Counts { producers: self.0.store.producer_count(), delayed: self.0.producer_ids.delayed.get() };
         report.features.push(FeatureReport::new(counts));
         Box::pin(std::future::ready(()))
     }
 }
 
-async fn watch<R: Runtime>(shard: Rc<Shard<R>>) {
+async fn watch(shard: Rc<Shard>) {
     let (limit, mut is_on, mut busiest) = (shard.config.producer_states_max(shard.shards), false, String::new());
     loop {
         shard.runtime.sleep(INTERVAL).await;
@@ -97,7 +96,7 @@ async fn watch<R: Runtime>(shard: Rc<Shard<R>>) {
     }
 }
 
-async fn tell_all<R: Runtime>(shard: &Shard<R>, is_on: bool) -> (u64, Askers) {
+async fn tell_all(shard: &Shard, is_on: bool) -> (u64, Askers) {
     let (mut total, mut all) = (0, Askers::new());
     for to in ShardId::all(shard.shards) {
         let (count, askers) = shard.call_feature(to, Throttle(is_on)).await.unwrap_or_default();

@@ -4,20 +4,20 @@ use super::feature_trait::Feature;
 use super::host::ShardHost;
 use crate::Shard;
 use crate::net::request_memory::RequestMemory;
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use coreline_jobs::Kind;
 use futures_util::future::select;
 use std::pin::pin;
 use std::rc::Rc;
 
 /// Only the first shard of a broker does anything.
-struct SchemaRegistry<R: Runtime>(Rc<Shard<R>>);
+struct SchemaRegistry(Rc<Shard>);
 
-pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
+pub(super) fn plug(host: &Rc<ShardHost>) -> Rc<dyn Feature> {
     Rc::new(SchemaRegistry(Rc::clone(&host.shard)))
 }
 
-impl<R: Runtime> Feature<R> for SchemaRegistry<R> {
+impl Feature for SchemaRegistry {
     fn begin_serving(self: Rc<Self>, _: &RequestMemory) {
         if self.0.id.0 == 0 {
             drop(self.0.runtime.clone().spawn(TaskGroup::Background, "watch the schema registry", async move {
@@ -27,7 +27,7 @@ impl<R: Runtime> Feature<R> for SchemaRegistry<R> {
     }
 }
 
-impl<R: Runtime> SchemaRegistry<R> {
+impl SchemaRegistry {
     async fn run(&self) {
         let (job, schemas) = (self.0.jobs.track(Kind::Schemas, ""), self.0.store.schemas());
         loop {

@@ -12,7 +12,7 @@ use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::scrub::{ScrubRequest, ScrubResponse};
 use coreline_host::ShardCall;
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use coreline_scrub::{ScrubHost, Scrubber};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -48,20 +48,20 @@ impl ShardCall for Step {
     }
 }
 
-struct Scrub<R: Runtime> {
-    host: Rc<ShardHost<R>>,
-    scrubber: Scrubber<ShardHost<R>>,
+struct Scrub {
+    host: Rc<ShardHost>,
+    scrubber: Scrubber<ShardHost>,
 }
 
-pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
+pub(super) fn plug(host: &Rc<ShardHost>) -> Rc<dyn Feature> {
     Rc::new(Scrub { host: Rc::clone(host), scrubber: Scrubber::new(Rc::clone(host)) })
 }
 
-fn owner<R: Runtime>(host: &ShardHost<R>, id: PartitionId) -> ShardId {
+fn owner(host: &ShardHost, id: PartitionId) -> ShardId {
     host.shard.image().partition(id).map_or(DRIVER, |partition| host.shard.core_of(partition))
 }
 
-impl<R: Runtime> ScrubHost for ShardHost<R> {
+impl ScrubHost for ShardHost {
     async fn verify(&self, id: PartitionId, from: VerifyFrom) -> Result<Verified, ReadError> {
         let reply = self.shard.call_feature(owner(self, id), Step::Verify(id, from)).await;
         reply.unwrap_or_else(|| Err(ReadError::new(ErrorCode::NotLeaderOrFollower, "the node is stopping")))
@@ -81,7 +81,7 @@ impl<R: Runtime> ScrubHost for ShardHost<R> {
     }
 }
 
-impl<R: Runtime> Feature<R> for Scrub<R> {
+impl Feature for Scrub {
     fn begin_serving(self: Rc<Self>, _: &RequestMemory) {
         if self.host.shard.id == DRIVER {
             Rc::clone(&self.host.shard).spawn_until_shutdown("scrub", async move { self.scrubber.run().await });
@@ -94,7 +94,7 @@ impl<R: Runtime> Feature<R> for Scrub<R> {
 
     fn handle<'a>(
         self: Rc<Self>,
-        Call { codec, context, .. }: Call<'a, R>,
+        Call { codec, context, .. }: Call<'a>,
     ) -> LocalBoxFuture<'a, Result<Response, Close>> {
         Box::pin(async move {
             let (request, mut response) = (codec.decode().await?, ScrubResponse::default());
@@ -131,7 +131,7 @@ impl<R: Runtime> Feature<R> for Scrub<R> {
         })
     }
 
-    fn report<'a>(&'a self, report: &'a mut ShardReport, _: &'a Steps<'a, R>) -> LocalBoxFuture<'a, ()> {
+    fn report<'a>(&'a self, report: &'a mut ShardReport, _: &'a Steps<'a>) -> LocalBoxFuture<'a, ()> {
         report.features.push(FeatureReport::new(self.scrubber.metrics()));
         Box::pin(std::future::ready(()))
     }

@@ -3,8 +3,7 @@
 use super::feature_trait::{Call, Feature, Waits};
 use super::host::{ShardHost, append_as_leader};
 use crate::Shard;
-use crate::cores::messages::FeatureMessage;
-use crate::cores::messages::{OffsetLookup, PartitionReply, PartitionRequest};
+use crate::cores::messages::{FeatureMessage, OffsetLookup, PartitionReply, PartitionRequest};
 use crate::cores::partition_requests::{refused, scatter_resolved, stopping};
 use crate::cores::resolve::led_partition;
 use crate::handlers::support::current_leaders::tell_share_consumer;
@@ -16,11 +15,9 @@ use bytes::Bytes;
 use coreline_cluster::controller::{ClusterImage, CommandError, TopicImage};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
-use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::current_leader::NodeEndpoint;
-use coreline_formats::protocol::{Request, share};
+use coreline_formats::protocol::{ApiKey, Request, share};
 use coreline_io::Monotonic;
-use coreline_io::Runtime;
 use coreline_security::Rights;
 use coreline_shards::ShardId;
 use coreline_share_groups::backlog::Backlog;
@@ -38,16 +35,16 @@ use std::cell::RefMut;
 use std::rc::Rc;
 use std::time::Duration;
 
-pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>, shares: Rc<Shares<ShardHost<R>>>) -> Rc<dyn Feature<R>> {
+pub(super) fn plug(host: &Rc<ShardHost>, shares: Rc<Shares<ShardHost>>) -> Rc<dyn Feature> {
     Rc::new(Plugged { shares, shard: Rc::clone(&host.shard) })
 }
 
-struct Plugged<R: Runtime> {
-    shares: Rc<Shares<ShardHost<R>>>,
-    shard: Rc<Shard<R>>,
+struct Plugged {
+    shares: Rc<Shares<ShardHost>>,
+    shard: Rc<Shard>,
 }
 
-impl<R: Runtime> Feature<R> for Plugged<R> {
+impl Feature for Plugged {
     fn apis(&self) -> &'static [(ApiKey, Waits)] {
         &[
             (ApiKey::ShareFetch, Waits::Minutes),
@@ -62,7 +59,7 @@ impl<R: Runtime> Feature<R> for Plugged<R> {
 
     fn handle<'a>(
         self: Rc<Self>,
-        Call { codec, context, memory }: Call<'a, R>,
+        Call { codec, context, memory }: Call<'a>,
     ) -> LocalBoxFuture<'a, Result<Response, Close>> {
         let (request, rights) = (&context.request, &context.rights);
         // A future of its own, because those of the rare APIs are larger.
@@ -105,7 +102,7 @@ impl<R: Runtime> Feature<R> for Plugged<R> {
         self.shares.on_message(from, event.open());
     }
 
-    fn report<'a>(&'a self, report: &'a mut ShardReport, steps: &'a Steps<'a, R>) -> LocalBoxFuture<'a, ()> {
+    fn report<'a>(&'a self, report: &'a mut ShardReport, steps: &'a Steps<'a>) -> LocalBoxFuture<'a, ()> {
         Box::pin(async {
             steps.wait_for(self.shares.survey(std::mem::take(&mut report.groups.shares))).await;
             report.features.push(FeatureReport::new(self.shares.report(&async || steps.pause().await).await))
@@ -132,7 +129,7 @@ impl<R: Runtime> Feature<R> for Plugged<R> {
     }
 }
 
-impl<R: Runtime> ShareHost for ShardHost<R> {
+impl ShareHost for ShardHost {
     fn locate(&self, image: &ClusterImage, id: PartitionId) -> Result<(ShardId, i32), ErrorCode> {
         let topic = image.visible_topic_by_id(id.topic).ok_or(ErrorCode::UnknownTopicId)?;
         if coreline_cluster::settings::is_restoring(topic) {
@@ -150,7 +147,7 @@ impl<R: Runtime> ShareHost for ShardHost<R> {
     }
 
     fn hears_controllers(&self) -> bool {
-        self.shard.lease.holds(coreline_io::Clock::now(&self.shard.runtime))
+        self.shard.lease.holds(self.shard.runtime.now())
     }
 
     fn coordinator_of(&self, group: &str) -> Option<BrokerId> {
@@ -249,12 +246,12 @@ impl<R: Runtime> ShareHost for ShardHost<R> {
 }
 
 /// The client of a request.
-struct Client<'a, R: Runtime> {
-    shard: &'a Shard<R>,
+struct Client<'a> {
+    shard: &'a Shard,
     context: &'a RequestContext,
 }
 
-impl<R: Runtime> Consumer for Client<'_, R> {
+impl Consumer for Client<'_> {
     fn request(&self) -> &Request {
         &self.context.request
     }

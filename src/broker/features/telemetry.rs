@@ -9,15 +9,14 @@ use crate::net::Close;
 use crate::telemetry::{Telemetry, describe_client_metrics, get_telemetry_subscriptions, push_telemetry};
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::protocol::ApiKey;
-use coreline_io::Runtime;
 use futures_util::future::LocalBoxFuture;
 use std::rc::Rc;
 
-pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
+pub(super) fn plug(host: &Rc<ShardHost>) -> Rc<dyn Feature> {
     Rc::new(Telemetry::new(&host.shard))
 }
 
-impl<R: Runtime> Feature<R> for Telemetry<R> {
+impl Feature for Telemetry {
     fn apis(&self) -> &'static [(ApiKey, Waits)] {
         &[
             (ApiKey::GetTelemetrySubscriptions, Waits::No),
@@ -33,7 +32,7 @@ impl<R: Runtime> Feature<R> for Telemetry<R> {
 
     fn handle<'a>(
         self: Rc<Self>,
-        Call { codec, context, .. }: Call<'a, R>,
+        Call { codec, context, .. }: Call<'a>,
     ) -> LocalBoxFuture<'a, Result<Response, Close>> {
         Box::pin(async move {
             match context.request.api.key {
@@ -56,7 +55,7 @@ impl<R: Runtime> Feature<R> for Telemetry<R> {
         call.answer(async move |call: TelemetryCall| self.call(call).await)
     }
 
-    fn report<'a>(&'a self, report: &'a mut ShardReport, _: &'a Steps<'a, R>) -> LocalBoxFuture<'a, ()> {
+    fn report<'a>(&'a self, report: &'a mut ShardReport, _: &'a Steps<'a>) -> LocalBoxFuture<'a, ()> {
         Box::pin(async { self.report(&mut report.samples) })
     }
 }

@@ -12,7 +12,7 @@ use coreline_config::tiering::{CACHE_BYTES, COPY_RATE, FETCH_RATE, INTERVAL, URL
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use coreline_formats::log::retention::{LocalFacts, Policy};
 use coreline_io::objects::{ObjectError, SharedObjectStore};
-use coreline_io::{Monotonic, Runtime, TaskGroup, within};
+use coreline_io::{Monotonic, TaskGroup, within};
 use coreline_shards::ShardId;
 use coreline_store::{Isolation, ReadError, ReadRequest, Role};
 use coreline_tiering::turns::{PIECE_BYTES, end_turn_if_due};
@@ -40,13 +40,13 @@ const IDENTIFY_WITHIN_MS: i32 = 10_000;
 const ELECTION_POLLS: u32 = 200;
 const ELECTION_POLL: Duration = Duration::from_millis(5);
 
-pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
+pub(super) fn plug(host: &Rc<ShardHost>) -> Rc<dyn Feature> {
     Rc::new(Tiering(host.shard.store.tiers()))
 }
 
-struct Tiering<R: Runtime>(Option<Rc<Tiers<R>>>);
+struct Tiering(Option<Rc<Tiers>>);
 
-impl<R: Runtime> Feature<R> for Tiering<R> {
+impl Feature for Tiering {
     fn partition_left(&self, id: PartitionId) {
         self.0.iter().for_each(|tiers| tiers.forget(id));
     }
@@ -56,7 +56,7 @@ impl<R: Runtime> Feature<R> for Tiering<R> {
 ///
 /// # Errors
 /// Why the node must not start.
-pub(crate) fn start<R: Runtime>(shard: &Rc<Shard<R>>, store: Option<SharedObjectStore>) -> Result<(), String> {
+pub(crate) fn start(shard: &Rc<Shard>, store: Option<SharedObjectStore>) -> Result<(), String> {
     let (runtime, image) = (&shard.runtime, shard.image());
     let tiered = image.topics().find(|topic| is_enabled(&topic.configs));
     let Some(store) = store else {
@@ -93,7 +93,7 @@ pub(crate) fn start<R: Runtime>(shard: &Rc<Shard<R>>, store: Option<SharedObject
 ///
 /// # Errors
 /// Why the node must not start.
-pub(crate) async fn check_at_startup<R: Runtime>(shard: &Shard<R>) -> Result<(), String> {
+pub(crate) async fn check_at_startup(shard: &Shard) -> Result<(), String> {
     let (runtime, Some(tiers)) = (&shard.runtime, shard.store.tiers()) else { return Ok(()) };
     let obstacle = async || {
         let checking = Box::pin(tiers.obstacle_to_start(shard.image().topic_count() > 0));
@@ -132,14 +132,14 @@ pub(crate) async fn check_at_startup<R: Runtime>(shard: &Shard<R>) -> Result<(),
 /// With less free space than this, tiered storage goes before backups.
 const SHORT_BELOW_PERCENT: u64 = 10;
 
-struct ShardLogs<R: Runtime> {
+struct ShardLogs {
     /// Weak, because the shard's stores hold the [`Tiers`].
-    shard: Weak<Shard<R>>,
+    shard: Weak<Shard>,
     began: Monotonic,
 }
 
-impl<R: Runtime> ShardLogs<R> {
-    fn shard(&self) -> Result<Rc<Shard<R>>, TierError> {
+impl ShardLogs {
+    fn shard(&self) -> Result<Rc<Shard>, TierError> {
         self.shard.upgrade().ok_or(TierError::NotLeader)
     }
 
@@ -148,7 +148,7 @@ impl<R: Runtime> ShardLogs<R> {
     }
 
     /// Notes unclean elections, until the future is dropped.
-    async fn watch_metadata(&self, tiers: &Rc<Tiers<R>>) {
+    async fn watch_metadata(&self, tiers: &Rc<Tiers>) {
         let Ok(controller) = self.shard().map(|shard| shard.controller.clone()) else { return };
         let mut old = controller.image();
         loop {
@@ -166,7 +166,7 @@ impl<R: Runtime> ShardLogs<R> {
 
     /// A leader that has lost uploaded records can continue after them only until it takes an append. Producers do not wait for
     /// the store, so the manifest is read at once.
-    fn load_after_unclean_elections(&self, tiers: &Rc<Tiers<R>>, before: &TopicImage, after: &TopicImage) {
+    fn load_after_unclean_elections(&self, tiers: &Rc<Tiers>, before: &TopicImage, after: &TopicImage) {
         let Ok(shard) = self.shard() else { return };
         for (index, (old, new)) in before.partitions.iter().zip(&after.partitions).enumerate() {
             let may_lack_records = new.unclean_epoch > old.unclean_epoch || !old.is_candidate(new.leader);
@@ -202,7 +202,7 @@ fn local_error(error: ReadError) -> TierError {
     }
 }
 
-impl<R: Runtime> LocalLogs for ShardLogs<R> {
+impl LocalLogs for ShardLogs {
     fn led(&self) -> Vec<PartitionId> {
         let Ok(shard) = self.shard() else { return Vec::new() };
         let (image, me) = (shard.image(), shard.node_id());

@@ -14,7 +14,7 @@ use coreline_cluster::controller::commands::obstacle_to_move;
 use coreline_cluster::controller::topic_cores::{MAX_CORES, Step, TopicCores, has_rules, limit, next_step};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_formats::ids::TopicId;
-use coreline_io::{Monotonic, Runtime, TaskGroup};
+use coreline_io::{Monotonic, TaskGroup};
 use coreline_jobs::{Job, Kind};
 use coreline_pacing::backoff::Backoff;
 use coreline_security::time_quota::TimeQuota;
@@ -36,13 +36,13 @@ const RETRY_MAX: Duration = Duration::from_secs(15);
 const TURN_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Only the first shard of a broker does anything.
-struct Mover<R: Runtime>(Rc<Shard<R>>);
+struct Mover(Rc<Shard>);
 
-pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
+pub(super) fn plug(host: &Rc<ShardHost>) -> Rc<dyn Feature> {
     Rc::new(Mover(Rc::clone(&host.shard)))
 }
 
-impl<R: Runtime> Feature<R> for Mover<R> {
+impl Feature for Mover {
     fn begin_serving(self: Rc<Self>, _: &RequestMemory) {
         if self.0.id.0 == 0 && self.0.shards > 1 {
             drop(self.0.runtime.clone().spawn(TaskGroup::Background, "keep topics on their cores", async move {
@@ -66,7 +66,7 @@ struct Unsettled {
     ahead: (Vec<TopicCores>, Monotonic),
 }
 
-async fn run<R: Runtime>(shard: &Rc<Shard<R>>) {
+async fn run(shard: &Rc<Shard>) {
     let (mut seen, mut number) = (Arc::new(ClusterImage::default()), 0);
     let mut topics: BTreeMap<TopicId, Unsettled> = BTreeMap::new();
     loop {
@@ -92,8 +92,8 @@ async fn run<R: Runtime>(shard: &Rc<Shard<R>>) {
 }
 
 /// Runs work that walks all partitions of a topic, on a helper thread if it has many. Returns `None` for an unknown topic.
-async fn examine<R: Runtime, T: Send + 'static>(
-    shard: &Shard<R>,
+async fn examine<T: Send + 'static>(
+    shard: &Shard,
     image: &Arc<ClusterImage>,
     id: TopicId,
     work: impl FnOnce(&ClusterImage, &TopicImage) -> T + Send + 'static,
@@ -105,7 +105,7 @@ async fn examine<R: Runtime, T: Send + 'static>(
     Some(shard.long_work.run(&shard.runtime, TimeQuota::default(), move || work(&image, &topic)).await)
 }
 
-async fn is_unsettled<R: Runtime>(shard: &Shard<R>, image: &Arc<ClusterImage>, topic: &TopicImage) -> bool {
+async fn is_unsettled(shard: &Shard, image: &Arc<ClusterImage>, topic: &TopicImage) -> bool {
     if !has_rules(&topic.configs) || topic.trashed.is_some() {
         return false;
     }
@@ -124,8 +124,8 @@ pub(crate) struct Plan {
 }
 
 /// Returns `None` if no replica has to move. For `failures`, see [`Unsettled`].
-pub(crate) async fn plan<R: Runtime>(
-    shard: &Shard<R>,
+pub(crate) async fn plan(
+    shard: &Shard,
     image: &Arc<ClusterImage>,
     id: TopicId,
     failures: BTreeMap<usize, u32>,
@@ -147,7 +147,7 @@ pub(crate) async fn plan<R: Runtime>(
 }
 
 /// Advances the first topic that can. Returns the pause after that.
-async fn advance_one<R: Runtime>(shard: &Rc<Shard<R>>, topics: &mut BTreeMap<TopicId, Unsettled>) -> Duration {
+async fn advance_one(shard: &Rc<Shard>, topics: &mut BTreeMap<TopicId, Unsettled>) -> Duration {
     let now = shard.runtime.now();
     let mut due: Vec<_> = topics.iter_mut().filter(|(_, topic)| topic.retry_at <= now).collect();
     due.sort_unstable_by_key(|(_, topic)| topic.number);
@@ -164,7 +164,7 @@ async fn advance_one<R: Runtime>(shard: &Rc<Shard<R>>, topics: &mut BTreeMap<Top
 }
 
 impl Unsettled {
-    fn new<R: Runtime>(shard: &Shard<R>, topic: &TopicImage, number: u64) -> Self {
+    fn new(shard: &Shard, topic: &TopicImage, number: u64) -> Self {
         let now = shard.runtime.now();
         Self {
             number,
@@ -177,7 +177,7 @@ impl Unsettled {
     }
 
     /// Moves a replica, or waits for another broker's turn. Returns the pause after that; `None` if no replica can move.
-    async fn advance<R: Runtime>(&mut self, shard: &Rc<Shard<R>>, id: TopicId) -> Option<Duration> {
+    async fn advance(&mut self, shard: &Rc<Shard>, id: TopicId) -> Option<Duration> {
         let (image, node) = (shard.image(), shard.node_id());
         let topic = image.visible_topic_by_id(id)?;
         let Plan { step: Step { index, to }, used, ahead } = plan(shard, &image, id, self.failures.clone()).await?;

@@ -7,16 +7,15 @@ use crate::handlers::support::request_codec::Response;
 use crate::net::Close;
 use crate::net::request_memory::RequestMemory;
 use coreline_formats::protocol::ApiKey;
-use coreline_io::Runtime;
 use coreline_mirror::topic_restore::{Fill, TopicRestores};
 use futures_util::future::LocalBoxFuture;
 use std::rc::Rc;
 
-pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
+pub(super) fn plug(host: &Rc<ShardHost>) -> Rc<dyn Feature> {
     TopicRestores::new(Rc::clone(host))
 }
 
-impl<R: Runtime> Feature<R> for TopicRestores<ShardHost<R>> {
+impl Feature for TopicRestores<ShardHost> {
     fn begin_serving(self: Rc<Self>, _: &RequestMemory) {
         Self::begin_serving(self);
     }
@@ -27,7 +26,7 @@ impl<R: Runtime> Feature<R> for TopicRestores<ShardHost<R>> {
 
     fn handle<'a>(
         self: Rc<Self>,
-        Call { codec, context, .. }: Call<'a, R>,
+        Call { codec, context, .. }: Call<'a>,
     ) -> LocalBoxFuture<'a, Result<Response, Close>> {
         Box::pin(async move { codec.respond(self.respond(&context.rights, codec.decode().await?).await) })
     }

@@ -16,7 +16,7 @@ use coreline_cluster::settings::{cluster_values, dynamic_values};
 use coreline_cluster::singleton_tasks::runner;
 use coreline_config::deletion::{MIN_FREE_PERCENT, trash_ms};
 use coreline_formats::ids::PartitionId;
-use coreline_io::{Monotonic, Runtime};
+use coreline_io::Monotonic;
 use coreline_jobs::{Job, Kind};
 use coreline_monitoring::metrics::{Family, Value};
 use futures_util::future::{LocalBoxFuture, join};
@@ -48,24 +48,24 @@ const fn is_worth_purging(bytes: u64, is_tiered: bool, missing_bytes: u64) -> bo
     bytes >= WORTH_BYTES_MIN && (!is_tiered || bytes >= missing_bytes / 10)
 }
 
-fn min_free_percent<R: Runtime>(shard: &Shard<R>) -> u64 {
+fn min_free_percent(shard: &Shard) -> u64 {
     shard.config.effective_integer(cluster_values(&shard.image()), MIN_FREE_PERCENT).unsigned_abs()
 }
 
 /// Returns the number and the name of each disk that is nearly full, and the bytes that it lacks.
-async fn nearly_full<R: Runtime>(shard: &Shard<R>) -> Vec<(u16, String, u64)> {
+async fn nearly_full(shard: &Shard) -> Vec<(u16, String, u64)> {
     let (percent, disks) = (min_free_percent(shard), disk_usage::disks(shard).await);
     let missing = |space: DiskSpace| (space.size_bytes / 100 * percent).saturating_sub(space.free_bytes);
     disks.into_iter().map(|(disk, name, space)| (disk, name, missing(space))).filter(|(.., bytes)| *bytes > 0).collect()
 }
 
-async fn bytes_on<R: Runtime>(shard: &Shard<R>, topic: &TopicImage, disk: u16) -> u64 {
+async fn bytes_on(shard: &Shard, topic: &TopicImage, disk: u16) -> u64 {
     let is_on_disk = |id| shard.store.several().is_none_or(|own| own.disks.disk_of(id) == Some(disk));
     disk_usage::replicas(shard, topic, is_on_disk).await.iter().map(|(_, bytes)| bytes).sum()
 }
 
 /// Says why a topic would not stay in the trash if it were deleted now. `None` if it would, or would not go there at all.
-pub(crate) async fn lacks_room<R: Runtime>(shard: &Shard<R>, topic: &TopicImage) -> Option<String> {
+pub(crate) async fn lacks_room(shard: &Shard, topic: &TopicImage) -> Option<String> {
     let image = shard.image();
     let default_ms = shard.config.trash_ms(dynamic_values(&image, shard.node_id())).max(stored_trash_ms(&image));
     if topic.internal || trash_ms(&topic.configs).unwrap_or(default_ms) <= 0 {
@@ -99,17 +99,17 @@ fn choose(mut candidates: Vec<Candidate>, missing_bytes: u64) -> Vec<TrashEntry>
 }
 
 /// Only the first shard of a broker does anything.
-struct Trash<R: Runtime> {
-    shard: Rc<Shard<R>>,
+struct Trash {
+    shard: Rc<Shard>,
     expired: Cell<u64>,
     evicted: Cell<u64>,
 }
 
-pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>) -> Rc<dyn Feature<R>> {
+pub(super) fn plug(host: &Rc<ShardHost>) -> Rc<dyn Feature> {
     Rc::new(Trash { shard: Rc::clone(&host.shard), expired: Cell::new(0), evicted: Cell::new(0) })
 }
 
-impl<R: Runtime> Feature<R> for Trash<R> {
+impl Feature for Trash {
     fn begin_serving(self: Rc<Self>, _: &RequestMemory) {
         if self.shard.id.0 == 0 {
             Rc::clone(&self.shard).spawn_until_shutdown("empty the trash", async move {
@@ -118,7 +118,7 @@ impl<R: Runtime> Feature<R> for Trash<R> {
         }
     }
 
-    fn report<'a>(&'a self, report: &'a mut ShardReport, _: &'a Steps<'a, R>) -> LocalBoxFuture<'a, ()> {
+    fn report<'a>(&'a self, report: &'a mut ShardReport, _: &'a Steps<'a>) -> LocalBoxFuture<'a, ()> {
         if self.shard.id.0 == 0 {
             report.samples.whole(Family::TrashTopics, self.shard.image().trash_len() as u64);
             for (reason, count) in [("expired", &self.expired), ("disk_space", &self.evicted)] {
@@ -129,7 +129,7 @@ impl<R: Runtime> Feature<R> for Trash<R> {
     }
 }
 
-impl<R: Runtime> Trash<R> {
+impl Trash {
     async fn run(&self) {
         let job = self.shard.jobs.track(Kind::Retention, "the trash");
         let began = self.shard.runtime.now();

@@ -12,7 +12,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId, TopicId};
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::usage::TopicClient;
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use coreline_shards::ShardId;
 use coreline_share_groups::driver::Shares;
 use coreline_store::Outlook;
@@ -22,16 +22,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-struct Plugged<R: Runtime> {
-    host: Rc<ShardHost<R>>,
-    usage: Rc<Usage<ShardHost<R>>>,
+struct Plugged {
+    host: Rc<ShardHost>,
+    usage: Rc<Usage<ShardHost>>,
 }
 
-pub(super) fn plug<R: Runtime>(host: &Rc<ShardHost<R>>, shares: Rc<Shares<ShardHost<R>>>) -> Rc<dyn Feature<R>> {
+pub(super) fn plug(host: &Rc<ShardHost>, shares: Rc<Shares<ShardHost>>) -> Rc<dyn Feature> {
     Rc::new(Plugged { host: Rc::clone(host), usage: Rc::new(Usage::new(Rc::clone(host), shares)) })
 }
 
-impl<R: Runtime> Feature<R> for Plugged<R> {
+impl Feature for Plugged {
     fn begin_serving(self: Rc<Self>, _: &RequestMemory) {
         self.host.shard.spawn_until_shutdown("lag and use of topics", Rc::clone(&self.usage).run());
     }
@@ -42,7 +42,7 @@ impl<R: Runtime> Feature<R> for Plugged<R> {
 
     fn handle<'a>(
         self: Rc<Self>,
-        Call { codec, context, .. }: Call<'a, R>,
+        Call { codec, context, .. }: Call<'a>,
     ) -> LocalBoxFuture<'a, Result<Response, Close>> {
         Box::pin(async move { codec.respond(self.usage.respond(&context.rights, codec.decode().await?).await) })
     }
@@ -57,7 +57,7 @@ impl<R: Runtime> Feature<R> for Plugged<R> {
         Box::pin(async move { runtime.spawn(TaskGroup::Background, "lag and use of topics", answer).await })
     }
 
-    fn report<'a>(&'a self, report: &'a mut ShardReport, steps: &'a Steps<'a, R>) -> LocalBoxFuture<'a, ()> {
+    fn report<'a>(&'a self, report: &'a mut ShardReport, steps: &'a Steps<'a>) -> LocalBoxFuture<'a, ()> {
         Box::pin(async {
             steps.wait_for(self.usage.survey_for_scrape()).await;
             report.features.push(FeatureReport::new(self.usage.report(&async || steps.pause().await).await));
@@ -69,7 +69,7 @@ impl<R: Runtime> Feature<R> for Plugged<R> {
     }
 }
 
-impl<R: Runtime> UsageHost for ShardHost<R> {
+impl UsageHost for ShardHost {
     fn oldest(&self) -> &OldestRecords {
         &self.oldest
     }

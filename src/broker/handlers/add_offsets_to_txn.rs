@@ -12,7 +12,6 @@ use coreline_coordinators::coordinator::Client;
 use coreline_coordinators::transactions::{Producer, Request};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{ProducerEpoch, ProducerId};
-use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use std::rc::Rc;
@@ -21,9 +20,9 @@ use std::sync::Arc;
 /// The first version whose clients know `PRODUCER_FENCED`.
 const PRODUCER_FENCED: i16 = 2;
 
-pub(super) async fn handle<R: Runtime>(
-    groups: &Rc<Groups<R>>,
-    transactions: &Rc<Transactions<R>>,
+pub(super) async fn handle(
+    groups: &Rc<Groups>,
+    transactions: &Rc<Transactions>,
     context: &RequestContext,
     request: AddOffsetsToTxnRequest,
 ) -> AddOffsetsToTxnResponse {
@@ -32,9 +31,9 @@ pub(super) async fn handle<R: Runtime>(
     AddOffsetsToTxnResponse::default().with_error_code(code.code())
 }
 
-async fn add<R: Runtime>(
-    groups: &Rc<Groups<R>>,
-    transactions: &Rc<Transactions<R>>,
+async fn add(
+    groups: &Rc<Groups>,
+    transactions: &Rc<Transactions>,
     context: &RequestContext,
     request: &AddOffsetsToTxnRequest,
 ) -> Result<(), ErrorCode> {

@@ -15,7 +15,6 @@ use coreline_coordinators::coordinator::Client;
 use coreline_coordinators::transactions::{Producer, Request, TopicPartition};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{ProducerEpoch, ProducerId};
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
@@ -33,8 +32,8 @@ const MULTIPLE: i16 = 4;
 /// The first version whose clients know `TRANSACTION_ABORTABLE`.
 const ABORTABLE: i16 = 5;
 
-pub(super) async fn handle<R: Runtime>(
-    transactions: &Rc<Transactions<R>>,
+pub(super) async fn handle(
+    transactions: &Rc<Transactions>,
     context: &RequestContext,
     request: AddPartitionsToTxnRequest,
 ) -> AddPartitionsToTxnResponse {
@@ -60,8 +59,8 @@ pub(super) async fn handle<R: Runtime>(
 }
 
 /// Returns a code for each partition of a transaction.
-async fn add<R: Runtime>(
-    transactions: &Rc<Transactions<R>>,
+async fn add(
+    transactions: &Rc<Transactions>,
     context: &RequestContext,
     one: &AddPartitionsToTxnTransaction,
 ) -> Vec<ErrorCode> {
@@ -99,7 +98,7 @@ async fn add<R: Runtime>(
 }
 
 /// Checks that the client may write to a topic. As in Kafka, no client may add partitions of coordinators, nor of the audit log.
-fn may_write<R: Runtime>(shard: &Shard<R>, context: &RequestContext, topic: &str) -> Result<(), ErrorCode> {
+fn may_write(shard: &Shard, context: &RequestContext, topic: &str) -> Result<(), ErrorCode> {
     let is_audit_log = |image: &ClusterImage| image.topic(topic).is_some_and(|found| found.is_audit_log());
     if [OFFSETS_TOPIC, STATE_TOPIC].contains(&topic) || shard.controller.look(is_audit_log) {
         return Err(ErrorCode::TopicAuthorizationFailed);
@@ -107,7 +106,7 @@ fn may_write<R: Runtime>(shard: &Shard<R>, context: &RequestContext, topic: &str
     context.rights.check(Operation::Write, Resource::Topic(topic))
 }
 
-fn exists<R: Runtime>(shard: &Shard<R>, (topic, index): &TopicPartition) -> Result<(), ErrorCode> {
+fn exists(shard: &Shard, (topic, index): &TopicPartition) -> Result<(), ErrorCode> {
     let image = shard.image();
     let exists = image.topic(topic).is_some_and(|topic| topic.partition(*index).is_some());
     if exists { Ok(()) } else { Err(ErrorCode::UnknownTopicOrPartition) }

@@ -5,15 +5,11 @@ use super::support::quorum_voters::{NamedVoter, address, change_within, check_qu
 use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::node_messages::QuorumCall;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
 
 /// Responds when the change is committed, also if the client does not ask to wait for that.
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
-    voter: AddRaftVoterRequest,
-) -> AddRaftVoterResponse {
+pub(super) async fn handle(node: &MetadataAccess<'_>, voter: AddRaftVoterRequest) -> AddRaftVoterResponse {
     match add(node, &voter).await {
         // Clients that know Kafka only do not look at the message of a success.
         Ok(warning) => AddRaftVoterResponse::default().with_error_message(warning.as_deref().map(text)),
@@ -25,10 +21,7 @@ pub(super) async fn handle<R: Runtime>(
 }
 
 /// Adds the voter. Returns what the operator should know of the new quorum.
-async fn add<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
-    voter: &AddRaftVoterRequest,
-) -> Result<Option<String>, CommandError> {
+async fn add(node: &MetadataAccess<'_>, voter: &AddRaftVoterRequest) -> Result<Option<String>, CommandError> {
     node.rights.check_cluster(Operation::Alter)?;
     let (cluster_id, directory_id) = (voter.cluster_id.as_deref(), voter.voter_directory_id);
     NamedVoter { cluster_id, id: voter.voter_id, directory_id }.check(&node.image(), "Add")?;

@@ -6,7 +6,6 @@ use coreline_cluster::controller::commands::{QuotaAlteration, SecurityCommand};
 use coreline_cluster::controller::{Command, CommandError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
@@ -19,10 +18,7 @@ use std::collections::BTreeSet;
 const FRACTION_MAX: f64 = 1e-6;
 
 /// Changes the quotas of each entity independently.
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
-    request: AlterClientQuotasRequest,
-) -> AlterClientQuotasResponse {
+pub(super) async fn handle(node: &MetadataAccess<'_>, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
     let may_alter = node.rights.check(Operation::AlterConfigs, Resource::Cluster);
     let may_alter = may_alter.map_err(|code| CommandError::new(code, "Cluster authorization failed."));
     let (mut alterations, mut seen) = (Vec::new(), BTreeSet::new());

@@ -7,17 +7,13 @@ use coreline_cluster::controller::commands::ConfigChange;
 use coreline_config::{AlterOperation, alter};
 use coreline_formats::error_code::CommandError;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use kafka_protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Changes each resource independently.
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
-    request: AlterConfigsRequest,
-) -> AlterConfigsResponse {
+pub(super) async fn handle(node: &MetadataAccess<'_>, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let repeated = repeated(request.resources.iter().map(|r| (r.resource_type, r.resource_name.as_str())));
     let mut changes = Vec::with_capacity(request.resources.len());
     for resource in &request.resources {
@@ -38,8 +34,8 @@ pub(super) async fn handle<R: Runtime>(
     AlterConfigsResponse::default().with_responses(request.resources.iter().zip(outcomes).map(answer).collect())
 }
 
-fn check<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+fn check(
+    node: &MetadataAccess<'_>,
     asked: &AlterConfigsResource,
     repeated: &BTreeSet<(i8, &str)>,
 ) -> Result<ConfigChange, CommandError> {

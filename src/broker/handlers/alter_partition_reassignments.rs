@@ -11,7 +11,6 @@ use coreline_config::ListenerId;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::alter_partition_reassignments_response::{
@@ -20,8 +19,8 @@ use kafka_protocol::messages::alter_partition_reassignments_response::{
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 
 /// Handles a request of a client.
-pub(super) async fn handle<R: Runtime>(
-    shard: &Shard<R>,
+pub(super) async fn handle(
+    shard: &Shard,
     context: &RequestContext,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
@@ -31,16 +30,16 @@ pub(super) async fn handle<R: Runtime>(
 }
 
 /// Handles a request to the controller listener.
-pub(super) async fn handle_by_controller<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(super) async fn handle_by_controller(
+    node: &MetadataAccess<'_>,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
     alter(node, |_, _| None, request).await
 }
 
 /// Refuses to move a partition to another core of this node, for clients that see the cores as brokers.
-fn refuse_other_core<R: Runtime>(
-    shard: &Shard<R>,
+fn refuse_other_core(
+    shard: &Shard,
     listener: ListenerId,
     topic: &str,
     asked: &ReassignablePartition,
@@ -60,8 +59,8 @@ fn refuse_other_core<R: Runtime>(
 }
 
 /// Has the controller change what `refuse` does not refuse.
-async fn alter<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+async fn alter(
+    node: &MetadataAccess<'_>,
     refuse: impl Fn(&str, &ReassignablePartition) -> Option<CommandError>,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
@@ -93,7 +92,7 @@ async fn alter<R: Runtime>(
     respond(request, results)
 }
 
-fn reassignment<R: Runtime>(node: &MetadataAccess<'_, R>, topic: &str, asked: &ReassignablePartition) -> Reassignment {
+fn reassignment(node: &MetadataAccess<'_>, topic: &str, asked: &ReassignablePartition) -> Reassignment {
     let replicas = asked.replicas.as_ref();
     let replicas = replicas.map(|ids| ids.iter().map(|id| node.node_of(BrokerId(id.0)).0).collect());
     Reassignment { topic: topic.to_owned(), partition: asked.partition_index, replicas }

@@ -9,7 +9,6 @@ use coreline_cluster::settings::dynamic_values;
 use coreline_config::is_same_path;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionId, PartitionIndex};
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::alter_replica_log_dirs_response::{
@@ -19,8 +18,8 @@ use kafka_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsRe
 use std::collections::BTreeMap;
 use std::path::Path;
 
-pub(super) fn handle<R: Runtime>(
-    shard: &Shard<R>,
+pub(super) fn handle(
+    shard: &Shard,
     context: &RequestContext,
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
@@ -50,7 +49,7 @@ pub(super) fn handle<R: Runtime>(
 }
 
 /// Returns the index of the log directory with this absolute path, if it can take replicas.
-fn find_disk<R: Runtime>(shard: &Shard<R>, image: &ClusterImage, path: &Path) -> Result<u16, ErrorCode> {
+fn find_disk(shard: &Shard, image: &ClusterImage, path: &Path) -> Result<u16, ErrorCode> {
     let is_named = |(_, dir): &(u16, &std::path::PathBuf)| is_same_path(Path::new(&absolute(dir)), path);
     let (disk, dir) = (0..).zip(shard.config.log_dirs()).find(is_named).ok_or(ErrorCode::LogDirNotFound)?;
     if shard.store.several().is_some_and(|own| !own.disks.dir(disk).is_online()) {
@@ -62,8 +61,8 @@ fn find_disk<R: Runtime>(shard: &Shard<R>, image: &ClusterImage, path: &Path) ->
     Ok(disk)
 }
 
-fn request_move<R: Runtime>(
-    shard: &Shard<R>,
+fn request_move(
+    shard: &Shard,
     (topic, index): (Option<&TopicImage>, i32),
     disk: Result<u16, ErrorCode>,
 ) -> Result<(), ErrorCode> {

@@ -4,10 +4,9 @@ use super::support::metadata_access::MetadataAccess;
 use coreline_cluster::controller::commands::{RoleAlteration, SecurityCommand};
 use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_formats::protocol::roles::{AlterRolesRequest, AlterRolesResponse};
-use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 
-pub(super) async fn handle<R: Runtime>(node: &MetadataAccess<'_, R>, request: AlterRolesRequest) -> AlterRolesResponse {
+pub(super) async fn handle(node: &MetadataAccess<'_>, request: AlterRolesRequest) -> AlterRolesResponse {
     match alter(node, request).await {
         Ok(()) => AlterRolesResponse::default(),
         Err(CommandError { code, message }) => {
@@ -16,7 +15,7 @@ pub(super) async fn handle<R: Runtime>(node: &MetadataAccess<'_, R>, request: Al
     }
 }
 
-async fn alter<R: Runtime>(node: &MetadataAccess<'_, R>, request: AlterRolesRequest) -> Result<(), CommandError> {
+async fn alter(node: &MetadataAccess<'_>, request: AlterRolesRequest) -> Result<(), CommandError> {
     node.rights.check_cluster(Operation::Alter)?;
     let AlterRolesRequest { role, users, are_members, validate_only } = request;
     let alteration = RoleAlteration { role, users, are_members };

@@ -8,7 +8,6 @@ use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_config::BrokerConfig;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use coreline_security::protocol::ScramHash;
 use coreline_security::scram::{ITERATIONS, ScramCredential};
@@ -29,8 +28,8 @@ const SALT_BYTES_MAX: usize = 1024;
 /// The result for each user: the change to make, or why it is refused.
 type Users = BTreeMap<String, Result<ScramAlteration, CommandError>>;
 
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(super) async fn handle(
+    node: &MetadataAccess<'_>,
     request: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
     let results = match alter(node, &request).await {
@@ -55,8 +54,8 @@ pub(super) async fn handle<R: Runtime>(
 }
 
 /// Returns the result for each user, by name. The error is for all of them.
-async fn alter<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+async fn alter(
+    node: &MetadataAccess<'_>,
     request: &AlterUserScramCredentialsRequest,
 ) -> Result<BTreeMap<String, Result<(), CommandError>>, CommandError> {
     let may = node.rights.check(Operation::Alter, Resource::Cluster);

@@ -12,8 +12,8 @@ use coreline_security::{Principal, Resource};
 use coreline_shards::ShardId;
 
 /// Handles the request at a broker: for all its listeners, and its HTTP side.
-pub(super) async fn handle<R: Runtime>(
-    shard: &Shard<R>,
+pub(super) async fn handle(
+    shard: &Shard,
     context: &RequestContext,
     request: CloseConnectionsRequest,
 ) -> CloseConnectionsResponse {
@@ -37,8 +37,8 @@ pub(super) async fn handle<R: Runtime>(
 }
 
 /// Handles the request at a controller listener, which has these meters.
-pub(crate) async fn handle_by_controller<R: Runtime>(
-    runtime: &R,
+pub(crate) async fn handle_by_controller(
+    runtime: &Runtime,
     meters: &Meters,
     context: &RequestContext,
     request: CloseConnectionsRequest,
@@ -62,7 +62,7 @@ fn check(context: &RequestContext, request: &CloseConnectionsRequest) -> Result<
     Ok(Disconnect { principal, spared: context.session.borrow().peer, only_counts: request.validate_only })
 }
 
-async fn on_core<R: Runtime>(shard: &Shard<R>, core: ShardId, disconnect: &Disconnect) -> i64 {
+async fn on_core(shard: &Shard, core: ShardId, disconnect: &Disconnect) -> i64 {
     if core == shard.id {
         return disconnect_on_core(shard, disconnect).await;
     }

@@ -17,7 +17,7 @@ use coreline_formats::protocol::topic_name::{
     DAMAGED_SUFFIX, DELETED_SUFFIX, OUTDATED_SUFFIX, SET_ASIDE, STRAY_SUFFIX, TRUNCATED_SUFFIX, parse_directory,
     parse_directory_aside,
 };
-use coreline_io::{Runtime, within};
+use coreline_io::within;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;
@@ -29,8 +29,8 @@ use std::time::Duration;
 const LISTED_WITHIN: Duration = Duration::from_secs(10);
 const NAMED_MAX: usize = 20;
 
-pub(super) async fn handle<R: Runtime>(
-    shard: &Shard<R>,
+pub(super) async fn handle(
+    shard: &Shard,
     context: &RequestContext,
     mut request: CompactTopicRequest,
 ) -> CompactTopicResponse {
@@ -119,7 +119,7 @@ pub(super) async fn handle<R: Runtime>(
 }
 
 /// Asks all shards, because any of them may have had a replica.
-async fn erase_journals<R: Runtime>(shard: &Shard<R>, begin: bool) -> JournalErasure {
+async fn erase_journals(shard: &Shard, begin: bool) -> JournalErasure {
     let all = (0..shard.shards as u16).map(|to| (ShardId(to), ())).collect();
     let unwrap = |reply| match reply {
         PartitionReply::JournalErasure(state) => vec![state],
@@ -130,12 +130,12 @@ async fn erase_journals<R: Runtime>(shard: &Shard<R>, begin: bool) -> JournalEra
 }
 
 /// Returns the names in a directory. Most disks lack those that are asked for.
-async fn names_in<R: Runtime>(shard: &Shard<R>, directory: &Path) -> Vec<String> {
+async fn names_in(shard: &Shard, directory: &Path) -> Vec<String> {
     let entries = within(&shard.runtime, LISTED_WITHIN, shard.runtime.list_dir(directory)).await;
     entries.and_then(Result::ok).unwrap_or_default().into_iter().map(|entry| entry.name).collect()
 }
 
-async fn has_deleted_segments<R: Runtime>(shard: &Shard<R>, topic: &TopicImage, indexes: &BTreeSet<i32>) -> bool {
+async fn has_deleted_segments(shard: &Shard, topic: &TopicImage, indexes: &BTreeSet<i32>) -> bool {
     for directory in shard.config.log_dirs() {
         for index in indexes {
             let names = names_in(shard, &directory.join(format!("{}-{index}", topic.directory))).await;
@@ -148,7 +148,7 @@ async fn has_deleted_segments<R: Runtime>(shard: &Shard<R>, topic: &TopicImage, 
 }
 
 /// Names the backups, unless there are none. Disabling them deletes none.
-async fn copy_in_backups<R: Runtime>(shard: &Shard<R>) -> Option<String> {
+async fn copy_in_backups(shard: &Shard) -> Option<String> {
     if shard.config.effective_backup_interval(coreline_cluster::settings::cluster_values(&shard.image())).is_some() {
         return Some(format!("{COPY_IN_BACKUPS}: see \"Erase records from kept backups\" in restore.md"));
     }
@@ -163,7 +163,7 @@ async fn copy_in_backups<R: Runtime>(shard: &Shard<R>) -> Option<String> {
 }
 
 /// Names the copies of these partitions that no compaction reaches.
-async fn other_copies<R: Runtime>(shard: &Shard<R>, topic: &TopicImage, indexes: &BTreeSet<i32>) -> Vec<String> {
+async fn other_copies(shard: &Shard, topic: &TopicImage, indexes: &BTreeSet<i32>) -> Vec<String> {
     let me = shard.node_id();
     let is_named = |(of, index): (&str, i32)| *topic.directory == *of && indexes.contains(&index);
     let is_copy = |name: &str| {

@@ -12,15 +12,15 @@ use crate::net::RequestContext;
 use coreline_coordinators::groups::Request;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
-use coreline_io::{Runtime, Tasks};
+use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use coreline_security::{Resource, Rights};
 use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId};
 use std::rc::Rc;
 
-pub(super) async fn handle<R: Runtime>(
-    groups: &Rc<Groups<R>>,
+pub(super) async fn handle(
+    groups: &Rc<Groups>,
     context: &RequestContext,
     mut request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
@@ -43,7 +43,7 @@ pub(super) async fn handle<R: Runtime>(
     ConsumerGroupDescribeResponse::default().with_groups(in_rounds(&groups.shard().runtime, all).await)
 }
 
-async fn may_see_topics(tasks: &impl Tasks, rights: &Rights, group: &DescribedGroup) -> bool {
+async fn may_see_topics(tasks: &Runtime, rights: &Rights, group: &DescribedGroup) -> bool {
     let assignments = group.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
     let topics = assignments.flat_map(|assignment| &assignment.topic_partitions).map(|topic| &topic.topic_name);
     if rights.are_limited() {

@@ -12,7 +12,6 @@ use coreline_config::AUTHORIZER_KEY;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use coreline_security::acl_binding::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind};
 use coreline_security::acl_matching::check_host;
 use coreline_security::{Acl, Principal};
@@ -30,9 +29,9 @@ const PLACEHOLDERS: &[&str] = &["UNKNOWN", "ANY", "MATCH"];
 const RESPONSE_WITHIN: Duration = Duration::from_secs(3);
 
 /// `shard` is `None` on the controller listener.
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
-    shard: Option<&Shard<R>>,
+pub(super) async fn handle(
+    node: &MetadataAccess<'_>,
+    shard: Option<&Shard>,
     request: CreateAclsRequest,
 ) -> Result<CreateAclsResponse, Close> {
     let codes = |r: &AclCreation| [r.resource_type, r.resource_pattern_type, r.operation, r.permission_type];
@@ -46,9 +45,9 @@ pub(super) async fn handle<R: Runtime>(
     Ok(CreateAclsResponse::default().with_results(results))
 }
 
-async fn create<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
-    shard: Option<&Shard<R>>,
+async fn create(
+    node: &MetadataAccess<'_>,
+    shard: Option<&Shard>,
     asked: &[AclCreation],
 ) -> Result<Vec<Result<(), CommandError>>, CommandError> {
     if !node.rights.are_limited() {
@@ -78,7 +77,7 @@ async fn create<R: Runtime>(
 }
 
 /// A broker that does not respond holds up nothing: without an authorizer, it shuts down when it learns of the ACL.
-async fn check_authorizers<R: Runtime>(shard: &Shard<R>) -> Result<(), CommandError> {
+async fn check_authorizers(shard: &Shard) -> Result<(), CommandError> {
     let request = DescribeAclsRequest::default().with_resource_type_filter(ANY).with_pattern_type_filter(ANY);
     let request = &request.with_operation(ANY).with_permission_type(ANY);
     let image = shard.image();

@@ -6,7 +6,6 @@ use coreline_cluster::controller::commands::SecurityCommand;
 use coreline_cluster::controller::meta_properties::new_id;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use coreline_security::delegation_token::{DelegationToken, TokenRequest, may_handle_tokens};
 use coreline_security::{Groups, Principal, Resource, Secret};
@@ -16,8 +15,8 @@ use kafka_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTok
 /// The first version with an owner who is not the client.
 const OWNERS: i16 = 3;
 
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(super) async fn handle(
+    node: &MetadataAccess<'_>,
     version: i16,
     request: CreateDelegationTokenRequest,
 ) -> CreateDelegationTokenResponse {
@@ -59,10 +58,7 @@ pub(super) async fn handle<R: Runtime>(
 }
 
 /// Stores a new token. Returns its HMAC, too.
-async fn create<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
-    wanted: TokenRequest,
-) -> Result<(DelegationToken, Secret), ErrorCode> {
+async fn create(node: &MetadataAccess<'_>, wanted: TokenRequest) -> Result<(DelegationToken, Secret), ErrorCode> {
     if !may_handle_tokens(&node.identity) {
         return Err(ErrorCode::DelegationTokenRequestNotAllowed);
     }

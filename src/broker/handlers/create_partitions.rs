@@ -6,7 +6,6 @@ use coreline_cluster::controller::commands::MorePartitions;
 use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -17,10 +16,7 @@ use std::collections::BTreeMap;
 /// The results by topic. One that the request names twice gets one result.
 type Results = BTreeMap<String, Result<(), CommandError>>;
 
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
-    request: CreatePartitionsRequest,
-) -> CreatePartitionsResponse {
+pub(super) async fn handle(node: &MetadataAccess<'_>, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
     let (mut results, mut topics) = (Results::new(), Vec::new());
     for asked in &request.topics {
         match node.rights.check(Operation::Alter, Resource::Topic(&asked.name.0)) {
@@ -52,7 +48,7 @@ pub(super) async fn handle<R: Runtime>(
     CreatePartitionsResponse::default().with_results(responses)
 }
 
-fn more_partitions<R: Runtime>(node: &MetadataAccess<'_, R>, asked: &CreatePartitionsTopic) -> MorePartitions {
+fn more_partitions(node: &MetadataAccess<'_>, asked: &CreatePartitionsTopic) -> MorePartitions {
     let replica = |id: &kafka_protocol::messages::BrokerId| node.node_of(BrokerId(id.0)).0;
     let assignments = asked.assignments.as_ref();
     MorePartitions {
@@ -63,8 +59,8 @@ fn more_partitions<R: Runtime>(node: &MetadataAccess<'_, R>, asked: &CreateParti
 }
 
 /// Lets the controller add partitions to topics, and adds the results.
-async fn create<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+async fn create(
+    node: &MetadataAccess<'_>,
     topics: Vec<MorePartitions>,
     request: &CreatePartitionsRequest,
     results: &mut Results,

@@ -10,7 +10,6 @@ use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::topic_name;
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -18,10 +17,7 @@ use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, Cr
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 use std::collections::BTreeSet;
 
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
-    request: CreateTopicsRequest,
-) -> CreateTopicsResponse {
+pub(super) async fn handle(node: &MetadataAccess<'_>, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let (mut results, mut topics) = (Vec::new(), Vec::new());
     let image = node.image();
     let may_create_all = node.rights.sees(Operation::Create, Resource::Cluster);
@@ -63,8 +59,8 @@ pub(super) async fn handle<R: Runtime>(
 }
 
 /// Returns the topic to create, if the client may create it and its settings are valid.
-fn check<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+fn check(
+    node: &MetadataAccess<'_>,
     image: &ClusterImage,
     asked: &CreatableTopic,
     may_create_all: bool,
@@ -88,12 +84,12 @@ fn is_refused_by_name(image: &ClusterImage, name: &str) -> bool {
 }
 
 /// Returns how many partitions a new topic has.
-fn partitions_of<R: Runtime>(node: &MetadataAccess<'_, R>, topic: &NewTopic) -> usize {
+fn partitions_of(node: &MetadataAccess<'_>, topic: &NewTopic) -> usize {
     let partitions = if topic.partitions == -1 { node.config.num_partitions } else { topic.partitions };
     if topic.assignments.is_empty() { usize::try_from(partitions).unwrap_or(0) } else { topic.assignments.len() }
 }
 
-fn new_topic<R: Runtime>(node: &MetadataAccess<'_, R>, asked: &CreatableTopic) -> NewTopic {
+fn new_topic(node: &MetadataAccess<'_>, asked: &CreatableTopic) -> NewTopic {
     let replica = |id: &kafka_protocol::messages::BrokerId| node.node_of(BrokerId(id.0)).0;
     let set = asked.configs.iter().filter_map(|c| Some((c.name.to_string(), c.value.as_ref()?.to_string())));
     NewTopic {
@@ -110,8 +106,8 @@ fn new_topic<R: Runtime>(node: &MetadataAccess<'_, R>, asked: &CreatableTopic) -
 }
 
 /// Refuses settings that the controller does not check: null values, and values that contradict this broker's settings.
-fn check_settings<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+fn check_settings(
+    node: &MetadataAccess<'_>,
     image: &ClusterImage,
     asked: &CreatableTopic,
     topic: &NewTopic,
@@ -137,7 +133,7 @@ fn refused(name: &str, error: &CommandError) -> CreatableTopicResult {
         .with_configs(Some(Vec::new()))
 }
 
-fn result<R: Runtime>(node: &MetadataAccess<'_, R>, outcome: &TopicOutcome, topic: &NewTopic) -> CreatableTopicResult {
+fn result(node: &MetadataAccess<'_>, outcome: &TopicOutcome, topic: &NewTopic) -> CreatableTopicResult {
     let (partitions, replicas) = match &outcome.result {
         Ok(shape) => *shape,
         Err(error) => return refused(&topic.name, error),

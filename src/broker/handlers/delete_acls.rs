@@ -7,7 +7,6 @@ use coreline_cluster::controller::commands::SecurityCommand;
 use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use coreline_security::{Acl, AclFilter};
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
@@ -17,10 +16,7 @@ use kafka_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 /// The most filters of a request. It cannot delete more ACLs than that.
 const FILTERS_MAX: usize = 10_000;
 
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
-    request: DeleteAclsRequest,
-) -> Result<DeleteAclsResponse, Close> {
+pub(super) async fn handle(node: &MetadataAccess<'_>, request: DeleteAclsRequest) -> Result<DeleteAclsResponse, Close> {
     let codes = |f: &DeleteAclsFilter| [f.resource_type_filter, f.pattern_type_filter, f.operation, f.permission_type];
     if request.filters.iter().any(|filter| codes(filter).contains(&UNKNOWN)) {
         return Err(Close::because("DeleteAcls: a filter has unknown elements"));
@@ -33,8 +29,8 @@ pub(super) async fn handle<R: Runtime>(
 }
 
 /// Returns the deleted ACLs for each filter, or why the filter is refused.
-async fn delete<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+async fn delete(
+    node: &MetadataAccess<'_>,
     asked: &[DeleteAclsFilter],
 ) -> Result<Vec<Result<Vec<Acl>, CommandError>>, CommandError> {
     if !node.rights.are_limited() {

@@ -6,15 +6,14 @@ use super::support::response_of::response_of;
 use crate::coordinator::groups::Groups;
 use crate::net::RequestContext;
 use coreline_coordinators::groups::Request;
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use std::rc::Rc;
 
-pub(super) async fn handle<R: Runtime>(
-    groups: &Rc<Groups<R>>,
+pub(super) async fn handle(
+    groups: &Rc<Groups>,
     context: &RequestContext,
     request: DeleteGroupsRequest,
 ) -> DeleteGroupsResponse {

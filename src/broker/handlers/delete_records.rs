@@ -11,7 +11,7 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_config::deletion::is_protected;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::Offset;
-use coreline_io::{Monotonic, Runtime};
+use coreline_io::Monotonic;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_store::ReadError;
@@ -32,8 +32,8 @@ struct Target {
     is_replicated: bool,
 }
 
-pub(super) async fn handle<R: Runtime>(
-    shard: &Shard<R>,
+pub(super) async fn handle(
+    shard: &Shard,
     context: &RequestContext,
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
@@ -77,8 +77,8 @@ pub(super) async fn handle<R: Runtime>(
     DeleteRecordsResponse::default().with_topics(topics)
 }
 
-fn target<R: Runtime>(
-    shard: &Shard<R>,
+fn target(
+    shard: &Shard,
     image: &ClusterImage,
     name: &str,
     asked: &DeleteRecordsPartition,
@@ -104,8 +104,8 @@ fn starts(reply: PartitionReply) -> Vec<Result<Offset, ReadError>> {
 
 /// Waits until the records are gone on all replicas that may lead next. `found` has the new log start offsets, and gets
 /// the errors.
-async fn wait_for_replicas<R: Runtime>(
-    shard: &Shard<R>,
+async fn wait_for_replicas(
+    shard: &Shard,
     targets: &[Result<Target, ErrorCode>],
     found: &mut [Result<Offset, ReadError>],
     until: Monotonic,

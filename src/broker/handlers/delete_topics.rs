@@ -8,7 +8,6 @@ use coreline_cluster::settings::deletion_command;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
@@ -17,8 +16,8 @@ use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicN
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(super) async fn handle(
+    node: &MetadataAccess<'_>,
     version: i16,
     request: DeleteTopicsRequest,
 ) -> DeleteTopicsResponse {
@@ -49,7 +48,7 @@ pub(super) async fn handle<R: Runtime>(
 }
 
 /// Deletes topics. Returns a result for each.
-async fn delete<R: Runtime>(node: &MetadataAccess<'_, R>, topics: &[TopicRef], timeout_ms: i32) -> Vec<TopicOutcome> {
+async fn delete(node: &MetadataAccess<'_>, topics: &[TopicRef], timeout_ms: i32) -> Vec<TopicOutcome> {
     if topics.is_empty() {
         return Vec::new();
     }
@@ -62,8 +61,8 @@ async fn delete<R: Runtime>(node: &MetadataAccess<'_, R>, topics: &[TopicRef], t
 }
 
 /// Returns the topics that the client may delete, and the results of the others.
-async fn allowed<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+async fn allowed(
+    node: &MetadataAccess<'_>,
     asked: &[TopicRef],
     timeout_ms: i32,
 ) -> Result<(Vec<TopicRef>, Vec<TopicOutcome>), CommandError> {
@@ -83,8 +82,8 @@ async fn allowed<R: Runtime>(
 }
 
 /// Returns metadata that has every topic whose id the client can know: rights are for names.
-async fn newest_for<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+async fn newest_for(
+    node: &MetadataAccess<'_>,
     asked: &[TopicRef],
     may_delete_all: bool,
     timeout_ms: i32,
@@ -95,8 +94,8 @@ async fn newest_for<R: Runtime>(
 }
 
 /// Checks that the client may delete a topic, and that its quota allows it.
-fn check<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+fn check(
+    node: &MetadataAccess<'_>,
     image: &ClusterImage,
     topic: &TopicRef,
     may_delete_all: bool,
@@ -114,8 +113,8 @@ fn check<R: Runtime>(
 
 /// Checks the rights for one topic. Who may not describe it learns neither whether there is a topic of this name, nor
 /// the name that belongs to an id.
-fn check_rights<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+fn check_rights(
+    node: &MetadataAccess<'_>,
     topic: &TopicRef,
     found: &Result<&TopicImage, CommandError>,
 ) -> Result<(), TopicOutcome> {

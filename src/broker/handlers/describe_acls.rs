@@ -6,15 +6,14 @@ use super::support::metadata_access::MetadataAccess;
 use crate::net::Close;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use coreline_security::Acl;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use kafka_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(super) async fn handle(
+    node: &MetadataAccess<'_>,
     asked: DescribeAclsRequest,
 ) -> Result<DescribeAclsResponse, Close> {
     let codes = [asked.resource_type_filter, asked.pattern_type_filter, asked.operation, asked.permission_type];

@@ -3,7 +3,6 @@
 use super::support::metadata_access::MetadataAccess;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
@@ -22,8 +21,8 @@ const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const ANY: i8 = 2;
 
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(super) async fn handle(
+    node: &MetadataAccess<'_>,
     request: DescribeClientQuotasRequest,
 ) -> DescribeClientQuotasResponse {
     let may_describe = node.rights.check(Operation::DescribeConfigs, Resource::Cluster);

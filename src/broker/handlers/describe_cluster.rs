@@ -10,7 +10,6 @@ use coreline_cluster::controller::node_messages::QuorumCall;
 use coreline_cluster::controller::voters::Voter;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use coreline_security::Rights;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -39,8 +38,8 @@ impl EndpointType {
 }
 
 /// Lists the brokers, for a client of a broker.
-pub(super) fn handle<R: Runtime>(
-    shard: &Shard<R>,
+pub(super) fn handle(
+    shard: &Shard,
     context: &RequestContext,
     request: &DescribeClusterRequest,
 ) -> DescribeClusterResponse {
@@ -67,8 +66,8 @@ pub(super) fn handle<R: Runtime>(
 
 /// Lists the controllers, for a client of a controller listener. As in Kafka, only those may see them who may change
 /// the cluster.
-pub(super) async fn handle_by_controller<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(super) async fn handle_by_controller(
+    node: &MetadataAccess<'_>,
     version: i16,
     request: &DescribeClusterRequest,
 ) -> DescribeClusterResponse {

@@ -11,7 +11,6 @@ use coreline_config::{Described, Kind, shared_defaults};
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::protocol::codec::{LastArray, text};
 use coreline_formats::protocol::{Request, ResponseFrame};
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -25,8 +24,8 @@ use std::collections::BTreeSet;
 /// The most groups and client metrics subscriptions of a request. They need not exist, and each takes kilobytes in the response.
 const ANY_NAMES_MAX: usize = 50_000;
 
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(super) async fn handle(
+    node: &MetadataAccess<'_>,
     request: &Request,
     mut asked: DescribeConfigsRequest,
 ) -> ResponseFrame {

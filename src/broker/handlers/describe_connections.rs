@@ -7,13 +7,12 @@ use crate::net::RequestContext;
 use coreline_formats::protocol::describe_connections::{
     DescribeConnectionsRequest, DescribeConnectionsResponse, LISTED_MAX,
 };
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;
 
-pub(super) async fn handle<R: Runtime>(
-    shard: &Shard<R>,
+pub(super) async fn handle(
+    shard: &Shard,
     context: &RequestContext,
     DescribeConnectionsRequest { filter }: DescribeConnectionsRequest,
 ) -> DescribeConnectionsResponse {
@@ -31,11 +30,7 @@ pub(super) async fn handle<R: Runtime>(
     response
 }
 
-async fn connections_of<R: Runtime>(
-    shard: &Shard<R>,
-    of: ShardId,
-    filter: &str,
-) -> Option<DescribeConnectionsResponse> {
+async fn connections_of(shard: &Shard, of: ShardId, filter: &str) -> Option<DescribeConnectionsResponse> {
     if of == shard.id {
         return Some(core_connections(shard, filter).await);
     }

@@ -4,7 +4,6 @@ use super::support::delegation_tokens::rules;
 use super::support::metadata_access::MetadataAccess;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use coreline_security::delegation_token::DelegationToken;
 use coreline_security::{Principal, Resource, Secret};
@@ -17,8 +16,8 @@ use kafka_protocol::messages::{DescribeDelegationTokenRequest, DescribeDelegatio
 /// The first version that names the client that has asked for a token.
 const REQUESTERS: i16 = 3;
 
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(super) async fn handle(
+    node: &MetadataAccess<'_>,
     version: i16,
     request: DescribeDelegationTokenRequest,
 ) -> DescribeDelegationTokenResponse {
@@ -29,8 +28,8 @@ pub(super) async fn handle<R: Runtime>(
     }
 }
 
-async fn describe<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+async fn describe(
+    node: &MetadataAccess<'_>,
     version: i16,
     request: DescribeDelegationTokenRequest,
 ) -> Result<Vec<DescribedDelegationToken>, ErrorCode> {
@@ -53,7 +52,7 @@ async fn describe<R: Runtime>(
 }
 
 /// Returns true if the client may see a token: it is its own, or it may see those of others.
-fn is_visible<R: Runtime>(node: &MetadataAccess<'_, R>, token: &DelegationToken) -> bool {
+fn is_visible(node: &MetadataAccess<'_>, token: &DelegationToken) -> bool {
     token.concerns(&node.identity.principal)
         || node.rights.sees(Operation::Describe, Resource::DelegationToken(&token.id))
         || node.rights.sees(Operation::DescribeTokens, Resource::User(&token.owner.to_string()))

@@ -8,7 +8,7 @@ use crate::metrics::PageSource;
 use bytes::Bytes;
 use coreline_cluster::settings::dynamic_values;
 use coreline_formats::protocol::describe_diagnostics::{DescribeDiagnosticsRequest, DescribeDiagnosticsResponse};
-use coreline_io::{Runtime, within};
+use coreline_io::within;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;
@@ -18,8 +18,8 @@ use std::time::Duration;
 const PART_WITHIN: Duration = Duration::from_secs(10);
 
 /// `metrics` is polled only for a client that has the permissions.
-pub(crate) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(crate) async fn handle(
+    node: &MetadataAccess<'_>,
     metrics: impl Future<Output = Option<Bytes>>,
     _request: DescribeDiagnosticsRequest,
 ) -> DescribeDiagnosticsResponse {
@@ -46,7 +46,7 @@ pub(crate) async fn handle<R: Runtime>(
 }
 
 /// Returns the page of metrics, on any core of a broker. `own` is the source of this core.
-pub(super) async fn metrics_page<R: Runtime>(shard: &Shard<R>, own: &PageSource) -> Option<Bytes> {
+pub(super) async fn metrics_page(shard: &Shard, own: &PageSource) -> Option<Bytes> {
     if shard.id == ShardId(0) {
         return own.read().await;
     }

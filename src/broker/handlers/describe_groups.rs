@@ -9,7 +9,6 @@ use crate::coordinator::groups::Groups;
 use crate::net::RequestContext;
 use coreline_coordinators::groups::Request;
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
@@ -19,8 +18,8 @@ use std::rc::Rc;
 /// The first version with an error message in the response.
 const ERROR_MESSAGE: i16 = 6;
 
-pub(super) async fn handle<R: Runtime>(
-    groups: &Rc<Groups<R>>,
+pub(super) async fn handle(
+    groups: &Rc<Groups>,
     context: &RequestContext,
     mut request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {

@@ -6,13 +6,12 @@ use crate::net::RequestContext;
 use coreline_formats::protocol::describe_health::{
     DescribeHealthRequest, DescribeHealthResponse, ProblemRow, STUCK, WARNING,
 };
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use futures_util::future::join;
 
-pub(super) async fn handle<R: Runtime>(
-    shard: &Shard<R>,
+pub(super) async fn handle(
+    shard: &Shard,
     context: &RequestContext,
     _request: DescribeHealthRequest,
 ) -> DescribeHealthResponse {

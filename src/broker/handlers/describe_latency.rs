@@ -7,7 +7,7 @@ use crate::net::RequestContext;
 use coreline_formats::protocol::describe_latency::{
     DescribeLatencyRequest, DescribeLatencyResponse, FlushRow, LatencyRow, SlowRow,
 };
-use coreline_io::{Monotonic, Runtime};
+use coreline_io::Monotonic;
 use coreline_monitoring::latency::{Part, Row, Slow, Snapshot, Span, Stage};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -17,8 +17,8 @@ use std::cmp::Reverse;
 /// The shard number of rows for all shards.
 const ALL: i32 = -1;
 
-pub(super) async fn handle<R: Runtime>(
-    shard: &Shard<R>,
+pub(super) async fn handle(
+    shard: &Shard,
     context: &RequestContext,
     request: DescribeLatencyRequest,
 ) -> DescribeLatencyResponse {
@@ -28,7 +28,7 @@ pub(super) async fn handle<R: Runtime>(
     }
 }
 
-pub(super) async fn describe<R: Runtime>(shard: &Shard<R>, request: DescribeLatencyRequest) -> DescribeLatencyResponse {
+pub(super) async fn describe(shard: &Shard, request: DescribeLatencyRequest) -> DescribeLatencyResponse {
     let span = if request.since_start { Span::All } else { Span::Recent };
     let slowest = usize::try_from(request.slowest).unwrap_or(0);
     let (mut of_shards, mut sum, mut of_each) = (Vec::new(), Snapshot::default(), Vec::new());
@@ -82,7 +82,7 @@ fn with_each_shard(mut slowest: Vec<Slow>, mut of_each: Vec<Slow>) -> Vec<Slow> 
     slowest
 }
 
-async fn snapshot<R: Runtime>(shard: &Shard<R>, of: ShardId, span: Span, slowest: usize) -> Option<Snapshot> {
+async fn snapshot(shard: &Shard, of: ShardId, span: Span, slowest: usize) -> Option<Snapshot> {
     if of == shard.id {
         return Some(shard.latencies.snapshot(&shard.runtime, span, slowest).await);
     }

@@ -6,7 +6,6 @@ use crate::metrics::{CoreLoad, Steps, core_load};
 use crate::net::RequestContext;
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::describe_load::{DescribeLoadRequest, DescribeLoadResponse, TopicRow};
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;
@@ -16,8 +15,8 @@ use std::collections::BTreeMap;
 /// Topics in one step of the work.
 const STEP: usize = 32;
 
-pub(super) async fn handle<R: Runtime>(
-    shard: &Shard<R>,
+pub(super) async fn handle(
+    shard: &Shard,
     context: &RequestContext,
     DescribeLoadRequest { with_topics }: DescribeLoadRequest,
 ) -> DescribeLoadResponse {
@@ -55,7 +54,7 @@ pub(super) async fn handle<R: Runtime>(
     DescribeLoadResponse { nanos: signed(shard.runtime.now().nanos).max(1), cores, topics }
 }
 
-async fn load_of<R: Runtime>(shard: &Shard<R>, of: ShardId, with_topics: bool) -> Option<CoreLoad> {
+async fn load_of(shard: &Shard, of: ShardId, with_topics: bool) -> Option<CoreLoad> {
     if of == shard.id {
         return Some(core_load(shard, with_topics).await);
     }

@@ -11,7 +11,6 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionId, PartitionIndex};
 use coreline_formats::protocol::ResponseFrame;
 use coreline_formats::protocol::codec::{self, text};
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;
@@ -22,8 +21,8 @@ use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-pub(super) async fn handle<R: Runtime>(
-    shard: &Rc<Shard<R>>,
+pub(super) async fn handle(
+    shard: &Rc<Shard>,
     context: &RequestContext,
     request: DescribeLogDirsRequest,
 ) -> ResponseFrame {
@@ -38,8 +37,8 @@ pub(super) async fn handle<R: Runtime>(
     shard.off_core_if_many(count, move || codec::encode(&request, &response)).await
 }
 
-async fn describe_all<R: Runtime>(
-    shard: &Rc<Shard<R>>,
+async fn describe_all(
+    shard: &Rc<Shard>,
     context: &RequestContext,
     request: DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {

@@ -3,12 +3,11 @@
 use crate::Shard;
 use crate::net::RequestContext;
 use coreline_formats::protocol::describe_objective::{DescribeObjectiveRequest, DescribeObjectiveResponse};
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 
-pub(super) fn handle<R: Runtime>(
-    shard: &Shard<R>,
+pub(super) fn handle(
+    shard: &Shard,
     context: &RequestContext,
     _request: DescribeObjectiveRequest,
 ) -> DescribeObjectiveResponse {

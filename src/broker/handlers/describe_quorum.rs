@@ -8,7 +8,6 @@ use coreline_cluster::controller::node_messages::{Follower, QuorumCall, QuorumSt
 use coreline_cluster::controller::voters::{Voter, first_voter_id};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::describe_quorum_request::TopicData as AskedTopic;
 use kafka_protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
@@ -23,8 +22,8 @@ const WITHIN: Duration = Duration::from_secs(5);
 /// The name of the controller listener where this node does not know it.
 const LISTENER: &str = "CONTROLLER";
 
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(super) async fn handle(
+    node: &MetadataAccess<'_>,
     version: i16,
     request: DescribeQuorumRequest,
 ) -> DescribeQuorumResponse {
@@ -88,7 +87,7 @@ fn describe(version: i16, state: &QuorumState, listener: &str) -> DescribeQuorum
 
 /// Returns the quorum of a node that is a cluster of its own. Clients reach it as a controller where they reach it as a
 /// broker.
-async fn only_voter<R: Runtime>(node: &MetadataAccess<'_, R>) -> QuorumState {
+async fn only_voter(node: &MetadataAccess<'_>) -> QuorumState {
     let directory = meta_properties::directory_id(node.runtime, node.config).await.unwrap_or_default();
     let (id, image, now) = (node.node_id(), node.image(), node.runtime.wall_ms());
     let controller = image.brokers.get(&id).map(|broker| Voter {
@@ -125,9 +124,8 @@ fn unknown(topic: AskedTopic) -> TopicData {
 mod tests {
     use super::*;
     use coreline_formats::ids::BrokerId;
-    use coreline_formats::protocol::codec;
     use coreline_formats::protocol::frame::{Request, RequestHeader};
-    use coreline_formats::protocol::{Api, ApiKey};
+    use coreline_formats::protocol::{Api, ApiKey, codec};
     use uuid::Uuid;
 
     #[test]

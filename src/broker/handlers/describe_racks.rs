@@ -5,14 +5,10 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_cluster::controller::rack_survey::survey;
 use coreline_formats::protocol::describe_racks::{DescribeRacksRequest, DescribeRacksResponse};
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
-    request: DescribeRacksRequest,
-) -> DescribeRacksResponse {
+pub(super) async fn handle(node: &MetadataAccess<'_>, request: DescribeRacksRequest) -> DescribeRacksResponse {
     if let Err(error) = node.rights.check(Operation::Describe, Resource::Cluster) {
         return DescribeRacksResponse { error_code: error.code(), ..DescribeRacksResponse::default() };
     }

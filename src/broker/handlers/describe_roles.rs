@@ -3,7 +3,6 @@
 use super::support::metadata_access::MetadataAccess;
 use coreline_cluster::controller::{ClusterImage, CommandError};
 use coreline_formats::protocol::roles::{DescribeRolesRequest, DescribeRolesResponse};
-use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 
 /// How long the request waits for the newest metadata.
@@ -11,10 +10,7 @@ const TIMEOUT_MS: i32 = 10_000;
 /// More entries than are listed on a core, so counting can stop there.
 const COUNTED_MAX: usize = 1000;
 
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
-    request: DescribeRolesRequest,
-) -> DescribeRolesResponse {
+pub(super) async fn handle(node: &MetadataAccess<'_>, request: DescribeRolesRequest) -> DescribeRolesResponse {
     describe(node, request).await.unwrap_or_else(|CommandError { code, message }| DescribeRolesResponse {
         error_code: code.code(),
         error_message: Some(message),
@@ -22,8 +18,8 @@ pub(super) async fn handle<R: Runtime>(
     })
 }
 
-async fn describe<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+async fn describe(
+    node: &MetadataAccess<'_>,
     request: DescribeRolesRequest,
 ) -> Result<DescribeRolesResponse, CommandError> {
     node.rights.check_cluster(Operation::Describe)?;

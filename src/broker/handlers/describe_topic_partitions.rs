@@ -9,7 +9,6 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::log::local_schema_logs::is_local_log;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::topic_name;
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::describe_topic_partitions_request::TopicRequest;
@@ -24,8 +23,8 @@ use std::rc::Rc;
 const PARTITIONS_MAX: usize = 2000;
 const NO_OPERATIONS: i32 = i32::MIN;
 
-pub(super) async fn handle<R: Runtime>(
-    shard: &Rc<Shard<R>>,
+pub(super) async fn handle(
+    shard: &Rc<Shard>,
     context: &RequestContext,
     request: DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
@@ -99,8 +98,8 @@ fn failed(name: &str, code: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
 }
 
 /// Describes up to `limit` partitions from `start`. Also returns the index of the next partition, if there is one.
-fn describe<R: Runtime>(
-    view: &ClientView<'_, R>,
+fn describe(
+    view: &ClientView<'_>,
     topic: &TopicImage,
     start: usize,
     limit: usize,
@@ -115,11 +114,7 @@ fn describe<R: Runtime>(
     (described, (end < topic.partitions.len()).then_some(end))
 }
 
-fn partition<R: Runtime>(
-    view: &ClientView<'_, R>,
-    topic: &TopicImage,
-    index: usize,
-) -> DescribeTopicPartitionsResponsePartition {
+fn partition(view: &ClientView<'_>, topic: &TopicImage, index: usize) -> DescribeTopicPartitionsResponsePartition {
     let (partition, is_offline) = (&topic.partitions[index], view.is_on_offline_disk(topic.partition_id(index)));
     // Unlike in Metadata, a partition without a leader has no error code.
     let leader = view.leader(partition).ok().filter(|_| !is_offline).map_or(-1, |leader| leader.id.0);

@@ -8,7 +8,6 @@ use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::describe_traffic::{
     ClientRow, DescribeTrafficRequest, DescribeTrafficResponse, DiskTotals, RatesRow, TopicTotals,
 };
-use coreline_io::Runtime;
 use coreline_monitoring::traffic::{ClientKey, Rates, Summary};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -18,8 +17,8 @@ use std::collections::BTreeMap;
 /// Topics in one step of the work.
 const STEP: usize = 32;
 
-pub(super) async fn handle<R: Runtime>(
-    shard: &Shard<R>,
+pub(super) async fn handle(
+    shard: &Shard,
     context: &RequestContext,
     DescribeTrafficRequest { with_topics }: DescribeTrafficRequest,
 ) -> DescribeTrafficResponse {
@@ -65,7 +64,7 @@ pub(super) async fn handle<R: Runtime>(
     response
 }
 
-async fn traffic_of<R: Runtime>(shard: &Shard<R>, of: ShardId, with_topics: bool) -> Option<CoreTraffic> {
+async fn traffic_of(shard: &Shard, of: ShardId, with_topics: bool) -> Option<CoreTraffic> {
     if of == shard.id {
         return Some(core_traffic(shard, with_topics).await);
     }

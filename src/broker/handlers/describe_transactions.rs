@@ -12,7 +12,6 @@ use coreline_coordinators::transactions::Request;
 use coreline_coordinators::transactions::queries::Described;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use coreline_security::{Resource, Rights};
 use kafka_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
@@ -20,8 +19,8 @@ use kafka_protocol::messages::{DescribeTransactionsRequest, DescribeTransactions
 use std::rc::Rc;
 use std::sync::Arc;
 
-pub(super) async fn handle<R: Runtime>(
-    transactions: &Rc<Transactions<R>>,
+pub(super) async fn handle(
+    transactions: &Rc<Transactions>,
     context: &RequestContext,
     mut request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
@@ -40,7 +39,7 @@ pub(super) async fn handle<R: Runtime>(
     DescribeTransactionsResponse::default().with_transaction_states(in_rounds(&transactions.shard().runtime, all).await)
 }
 
-async fn describe<R: Runtime>(transactions: &Rc<Transactions<R>>, id: &str) -> Result<Described, ErrorCode> {
+async fn describe(transactions: &Rc<Transactions>, id: &str) -> Result<Described, ErrorCode> {
     response_of!(
         transactions.call(id, &Client::default(), Request::Describe(Arc::from(id))).await,
         transactions::Describe

@@ -9,14 +9,13 @@ use coreline_coordinators::unreadable::Discard;
 use coreline_coordinators::{groups, transactions};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::discard_unreadable::{DiscardUnreadableRequest, DiscardUnreadableResponse};
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use std::rc::Rc;
 
-pub(super) async fn handle<R: Runtime>(
-    of_groups: &Rc<Groups<R>>,
-    of_transactions: &Rc<Transactions<R>>,
+pub(super) async fn handle(
+    of_groups: &Rc<Groups>,
+    of_transactions: &Rc<Transactions>,
     context: &RequestContext,
     request: DiscardUnreadableRequest,
 ) -> DiscardUnreadableResponse {

@@ -8,7 +8,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionId, PartitionIndex};
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::topic_name;
-use coreline_io::{Monotonic, Runtime};
+use coreline_io::Monotonic;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
@@ -23,8 +23,8 @@ const REPEAT_AFTER: Duration = Duration::from_millis(100);
 /// other leader.
 type Asked = (TopicName, Vec<(i32, Result<PartitionId, CommandError>)>);
 
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(super) async fn handle(
+    node: &MetadataAccess<'_>,
     version: i16,
     request: ElectLeadersRequest,
 ) -> ElectLeadersResponse {
@@ -63,8 +63,8 @@ pub(super) async fn handle<R: Runtime>(
 
 /// Elects leaders, and notes each result. Elections that wait for the reports of logs are repeated only after all others, whose
 /// time they must not use up.
-async fn elect<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+async fn elect(
+    node: &MetadataAccess<'_>,
     election: Election,
     mut open: Vec<(PartitionId, &mut Result<PartitionId, CommandError>)>,
     until: Monotonic,

@@ -9,7 +9,6 @@ use crate::net::RequestContext;
 use coreline_coordinators::transactions::{Producer, Request};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{ProducerEpoch, ProducerId};
-use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse};
 use std::rc::Rc;
@@ -20,9 +19,9 @@ const PRODUCER_FENCED: i16 = 2;
 /// The first version whose clients get a new epoch for each transaction.
 const V2: i16 = 5;
 
-pub(super) async fn handle<R: Runtime>(
+pub(super) async fn handle(
     ids: &Rc<ProducerIds>,
-    transactions: &Rc<Transactions<R>>,
+    transactions: &Rc<Transactions>,
     context: &RequestContext,
     request: EndTxnRequest,
 ) -> EndTxnResponse {
@@ -36,9 +35,9 @@ pub(super) async fn handle<R: Runtime>(
     }
 }
 
-async fn end<R: Runtime>(
+async fn end(
     ids: &Rc<ProducerIds>,
-    transactions: &Rc<Transactions<R>>,
+    transactions: &Rc<Transactions>,
     context: &RequestContext,
     request: &EndTxnRequest,
 ) -> Result<Producer, ErrorCode> {

@@ -4,12 +4,11 @@ use super::support::delegation_tokens::{change, find, no_time};
 use super::support::metadata_access::MetadataAccess;
 use coreline_cluster::controller::commands::SecurityCommand;
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Runtime;
 use coreline_security::delegation_token::end_after;
 use kafka_protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
 
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(super) async fn handle(
+    node: &MetadataAccess<'_>,
     request: ExpireDelegationTokenRequest,
 ) -> ExpireDelegationTokenResponse {
     let response = ExpireDelegationTokenResponse::default();
@@ -19,10 +18,7 @@ pub(super) async fn handle<R: Runtime>(
     }
 }
 
-async fn expire<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
-    request: &ExpireDelegationTokenRequest,
-) -> Result<i64, ErrorCode> {
+async fn expire(node: &MetadataAccess<'_>, request: &ExpireDelegationTokenRequest) -> Result<i64, ErrorCode> {
     let (_, token) = find(node, &request.hmac).await?;
     let now_ms = node.runtime.wall_ms();
     match end_after(&token, &node.identity.principal, request.expiry_time_period_ms, now_ms)? {

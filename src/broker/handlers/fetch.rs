@@ -188,12 +188,12 @@ impl AllowedTopics<'_> {
 }
 
 /// Returns the current time for the expiration of sessions, by the monotonic clock, which never jumps.
-fn monotonic_ms(runtime: &impl Runtime) -> i64 {
+fn monotonic_ms(runtime: &Runtime) -> i64 {
     (runtime.now().nanos / 1_000_000) as i64
 }
 
 /// Frees slots for other shards, which cannot evict the sessions of this one.
-async fn evict_abandoned_sessions(runtime: impl Runtime, sessions: Weak<RefCell<FetchSessions>>) {
+async fn evict_abandoned_sessions(runtime: Runtime, sessions: Weak<RefCell<FetchSessions>>) {
     loop {
         runtime.sleep(Duration::from_secs(10)).await;
         let Some(sessions) = sessions.upgrade() else { return };
@@ -206,8 +206,8 @@ async fn evict_abandoned_sessions(runtime: impl Runtime, sessions: Weak<RefCell<
 
 /// Handles the Fetch requests of one shard.
 #[derive(Debug)]
-pub(super) struct FetchHandler<R: Runtime> {
-    shard: Rc<Shard<R>>,
+pub(super) struct FetchHandler {
+    shard: Rc<Shard>,
     /// This shard's part of the broker's fetch sessions.
     sessions: Rc<RefCell<FetchSessions>>,
     /// Limits the memory of waiting fetches with many partitions.
@@ -217,9 +217,9 @@ pub(super) struct FetchHandler<R: Runtime> {
     watches: Rc<Watches>,
 }
 
-impl<R: Runtime> FetchHandler<R> {
+impl FetchHandler {
     /// Creates the handler of a shard. Call this once per shard: the handler subscribes to the store's high watermarks.
-    pub(super) fn new(shard: Rc<Shard<R>>) -> Self {
+    pub(super) fn new(shard: Rc<Shard>) -> Self {
         let reserved = SessionSlots::reserved(shard.config.fetch_session_slots, shard.shards);
         let watches = Watches::new(&shard);
         let long_polls = LongPolls::new(shard.config.request_bytes_of_shard(shard.shards));
@@ -384,7 +384,7 @@ impl<R: Runtime> FetchHandler<R> {
     }
 
     /// Counts reads by topic, and the errors in the response. Partitions of one topic follow each other in a request.
-    async fn count(&self, items: &[Item], include: &[bool], pauses: &Pauses<'_, R>) {
+    async fn count(&self, items: &[Item], include: &[bool], pauses: &Pauses<'_>) {
         let meters = &self.shard.meters;
         let topic = |item: &Item| item.target.as_ref().map(|(_, read)| read.id.topic);
         let mut include = include.iter();
@@ -633,7 +633,7 @@ impl<R: Runtime> FetchHandler<R> {
         due: &BTreeSet<ShardId>,
         only_changed: bool,
         limits: Limits,
-        pauses: &Pauses<'_, R>,
+        pauses: &Pauses<'_>,
     ) -> Duration {
         let expected = if only_changed { 0 } else { items.len() };
         let (mut places, mut reads) = (Vec::with_capacity(expected), Vec::with_capacity(expected));
@@ -732,7 +732,7 @@ fn apply_size_limit(items: &mut [Item], max_bytes: usize) {
     }
 }
 
-async fn session_request(version: i16, fetch: FetchRequest, pauses: &Pauses<'_, impl Runtime>) -> SessionRequest {
+async fn session_request(version: i16, fetch: FetchRequest, pauses: &Pauses<'_>) -> SessionRequest {
     let uses_topic_ids = version >= 13;
     let topic_ref = |name: &str, id| {
         if uses_topic_ids { TopicRef::Id(TopicId(id)) } else { TopicRef::Name(Arc::from(name)) }
@@ -783,7 +783,7 @@ async fn collect(
     items: Vec<Item>,
     include: &[bool],
     isolation: Isolation,
-    pauses: &Pauses<'_, impl Runtime>,
+    pauses: &Pauses<'_>,
 ) -> Vec<FetchedTopic> {
     let mut topics: Vec<FetchedTopic> = Vec::new();
     let mut last: Option<&TopicRef> = None;

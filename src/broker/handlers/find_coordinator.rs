@@ -12,7 +12,6 @@ use crate::net::RequestContext;
 use coreline_cluster::controller::TopicImage;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
@@ -40,9 +39,9 @@ struct Node {
     port: i32,
 }
 
-pub(super) async fn handle<R: Runtime>(
-    shard: &Rc<Shard<R>>,
-    (groups, transactions): (&Groups<R>, &Transactions<R>),
+pub(super) async fn handle(
+    shard: &Rc<Shard>,
+    (groups, transactions): (&Groups, &Transactions),
     context: &RequestContext,
     request: FindCoordinatorRequest,
 ) -> FindCoordinatorResponse {
@@ -95,7 +94,7 @@ pub(super) async fn handle<R: Runtime>(
     FindCoordinatorResponse::default().with_coordinators(pauses.collect(all).await)
 }
 
-fn find<R: Runtime>(view: &ClientView<'_, R>, holder: Option<(Arc<TopicImage>, i32)>) -> Found {
+fn find(view: &ClientView<'_>, holder: Option<(Arc<TopicImage>, i32)>) -> Found {
     let missing = (ErrorCode::CoordinatorNotAvailable, "The coordinator's partition currently has no leader.");
     let (topic, index) = holder.ok_or(missing)?;
     let leader = topic.partition(index).and_then(|partition| view.leader(partition).ok()).ok_or(missing)?;

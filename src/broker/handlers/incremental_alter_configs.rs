@@ -12,15 +12,14 @@ use coreline_config::share_keys::DEAD_LETTER_TOPIC;
 use coreline_config::{AlterOperation, Unused, alter, unused_settings};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 use std::collections::BTreeSet;
 
 /// Changes each resource independently.
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(super) async fn handle(
+    node: &MetadataAccess<'_>,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
     let resources = &request.resources;
@@ -50,8 +49,8 @@ pub(super) async fn handle<R: Runtime>(
     IncrementalAlterConfigsResponse::default().with_responses(resources.iter().map(answer).collect())
 }
 
-fn check<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+fn check(
+    node: &MetadataAccess<'_>,
     asked: &AlterConfigsResource,
     repeated: &BTreeSet<(i8, &str)>,
 ) -> Result<ConfigChange, CommandError> {
@@ -74,8 +73,8 @@ fn check<R: Runtime>(
 }
 
 /// Submits the valid changes. The outcomes are in the order of `checked`; a refused change keeps its place.
-pub(super) async fn commit<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(super) async fn commit(
+    node: &MetadataAccess<'_>,
     mut checked: Vec<Result<ConfigChange, CommandError>>,
     validate_only: bool,
 ) -> Vec<Result<(), CommandError>> {

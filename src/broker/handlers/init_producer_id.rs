@@ -14,8 +14,8 @@ use coreline_coordinators::coordinator::Client;
 use coreline_coordinators::transactions::{Producer, Request, Response};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{ProducerEpoch, ProducerId};
+use coreline_io::TaskGroup;
 use coreline_io::sync::Notify;
-use coreline_io::{Runtime, TaskGroup};
 use coreline_security::acl_binding::{Operation, ResourceKind};
 use coreline_security::{Resource, Rights};
 use futures_util::future::{Either, select};
@@ -48,7 +48,7 @@ pub(super) struct ProducerIds {
 impl ProducerIds {
     /// Allocates the next block if few ids are left. A node that is a cluster of its own waits until it needs one: it
     /// always has an active controller.
-    pub(super) fn allocate_ahead<R: Runtime>(self: &Rc<Self>, shard: &Shard<R>) {
+    pub(super) fn allocate_ahead(self: &Rc<Self>, shard: &Shard) {
         if !shard.config.quorum.is_alone() && self.left() <= LEFT_MIN {
             self.allocate(shard);
         }
@@ -75,7 +75,7 @@ impl ProducerIds {
     }
 
     /// Allocates a block in the background, unless that is being done.
-    fn allocate<R: Runtime>(self: &Rc<Self>, shard: &Shard<R>) {
+    fn allocate(self: &Rc<Self>, shard: &Shard) {
         if self.is_allocating.replace(true) {
             return;
         }
@@ -95,7 +95,7 @@ impl ProducerIds {
     }
 
     /// Returns an id that no producer has.
-    async fn new_id<R: Runtime>(self: &Rc<Self>, shard: &Shard<R>) -> Result<ProducerId, ErrorCode> {
+    async fn new_id(self: &Rc<Self>, shard: &Shard) -> Result<ProducerId, ErrorCode> {
         // A mirrored log may know a producer of its source under one of these ids, and take a new batch for a duplicate.
         let early = shard.controller.look(|image| image.mirrors.early_producer_ids).unwrap_or(0);
         for mut block in [self.current.borrow_mut(), self.next.borrow_mut()] {
@@ -118,9 +118,9 @@ const PRODUCER_FENCED: i16 = 4;
 
 const ABORTED: Action = Action::new(Verb::Update, "transactional id", "transaction aborted");
 
-pub(super) async fn handle<R: Runtime>(
+pub(super) async fn handle(
     ids: &Rc<ProducerIds>,
-    transactions: &Rc<Transactions<R>>,
+    transactions: &Rc<Transactions>,
     context: &RequestContext,
     request: InitProducerIdRequest,
 ) -> InitProducerIdResponse {
@@ -136,9 +136,9 @@ pub(super) async fn handle<R: Runtime>(
     }
 }
 
-async fn init<R: Runtime>(
+async fn init(
     ids: &Rc<ProducerIds>,
-    transactions: &Rc<Transactions<R>>,
+    transactions: &Rc<Transactions>,
     context: &RequestContext,
     request: InitProducerIdRequest,
 ) -> Result<Producer, ErrorCode> {
@@ -176,8 +176,8 @@ async fn init<R: Runtime>(
 }
 
 /// Aborts the transaction that `producer` had open a moment ago, and audits that. Tools abort transactions this way, too.
-async fn abort<R: Runtime>(
-    transactions: &Rc<Transactions<R>>,
+async fn abort(
+    transactions: &Rc<Transactions>,
     context: &RequestContext,
     id: &Arc<str>,
     producer: ProducerId,
@@ -206,9 +206,9 @@ fn check_idempotent(rights: &Rights) -> Result<(), ErrorCode> {
 }
 
 /// Calls the coordinator, and calls it again with a new producer id if it needs one.
-pub(super) async fn call_with_new_id<R: Runtime>(
+pub(super) async fn call_with_new_id(
     ids: &Rc<ProducerIds>,
-    transactions: &Rc<Transactions<R>>,
+    transactions: &Rc<Transactions>,
     id: &str,
     request: impl Fn(Option<ProducerId>) -> Request,
 ) -> Result<Response, ErrorCode> {

@@ -6,7 +6,6 @@ use crate::coordinator::groups::Groups;
 use crate::net::RequestContext;
 use coreline_coordinators::groups::Request;
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_protocol::protocol::StrBytes;
@@ -17,8 +16,8 @@ const SKIP_ASSIGNMENT: i16 = 9;
 /// The first version whose response may have no protocol.
 const NULL_PROTOCOL: i16 = 7;
 
-pub(super) async fn handle<R: Runtime>(
-    groups: &Rc<Groups<R>>,
+pub(super) async fn handle(
+    groups: &Rc<Groups>,
     context: &RequestContext,
     request: JoinGroupRequest,
 ) -> JoinGroupResponse {

@@ -5,7 +5,6 @@ use super::support::response_of::response_of;
 use crate::coordinator::groups::Groups;
 use crate::net::RequestContext;
 use coreline_coordinators::groups::Request;
-use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
@@ -14,8 +13,8 @@ use std::rc::Rc;
 /// The first version with several members in a request.
 const MULTIPLE: i16 = 3;
 
-pub(super) async fn handle<R: Runtime>(
-    groups: &Rc<Groups<R>>,
+pub(super) async fn handle(
+    groups: &Rc<Groups>,
     context: &RequestContext,
     mut request: LeaveGroupRequest,
 ) -> LeaveGroupResponse {

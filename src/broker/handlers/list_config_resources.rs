@@ -5,7 +5,6 @@ use crate::Shard;
 use crate::net::RequestContext;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::list_config_resources_response::ConfigResource;
@@ -14,8 +13,8 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 /// Lists the resources. Version 0 is ListClientMetricsResources and asks for client metrics only.
-pub(super) async fn handle<R: Runtime>(
-    shard: &Rc<Shard<R>>,
+pub(super) async fn handle(
+    shard: &Rc<Shard>,
     context: &RequestContext,
     request: ListConfigResourcesRequest,
 ) -> ListConfigResourcesResponse {

@@ -9,7 +9,6 @@ use coreline_coordinators::groups::{Request, Response};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::ResponseFrame;
 use coreline_formats::protocol::codec::{self, LastArray};
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::{ListGroupsRequest, ListGroupsResponse};
@@ -18,8 +17,8 @@ use std::rc::Rc;
 /// The most states and types in the filters of a request; there are about a dozen. Each is compared with every group.
 const FILTERS_MAX: usize = 100;
 
-pub(super) async fn handle<R: Runtime>(
-    groups: &Rc<Groups<R>>,
+pub(super) async fn handle(
+    groups: &Rc<Groups>,
     context: &RequestContext,
     mut request: ListGroupsRequest,
 ) -> ResponseFrame {

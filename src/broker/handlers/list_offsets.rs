@@ -7,7 +7,6 @@ use crate::cores::pauses::Pauses;
 use crate::cores::resolve::{Find, by_name, check_complete, enter_named, known_epoch, led_partition, replica_of};
 use crate::net::RequestContext;
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_store::{Isolation, OffsetFound, OffsetQuery};
@@ -46,14 +45,14 @@ fn query(version: i16, timestamp: i64, isolation: Isolation) -> Result<OffsetQue
 
 type Found = Result<Option<OffsetFound>, ErrorCode>;
 
-pub(super) async fn handle<R: Runtime>(
-    shard: &Shard<R>,
+pub(super) async fn handle(
+    shard: &Shard,
     context: &RequestContext,
     request: ListOffsetsRequest,
 ) -> ListOffsetsResponse {
     let version = context.request.header.api_version;
     let compares = request.replica_id.0 == DEBUGGING;
-    let find: Find<R> = if compares { replica_of } else { led_partition };
+    let find: Find = if compares { replica_of } else { led_partition };
     let isolation = match request.isolation_level {
         _ if compares => Isolation::Replica,
         1 => Isolation::ReadCommitted,

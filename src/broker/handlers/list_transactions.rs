@@ -12,7 +12,6 @@ use coreline_formats::ids::ProducerId;
 use coreline_formats::pattern::Pattern;
 use coreline_formats::protocol::ResponseFrame;
 use coreline_formats::protocol::codec::{self, LastArray, text};
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::list_transactions_response::TransactionState;
@@ -26,8 +25,8 @@ const DURATION: i16 = 1;
 /// A state of Kafka that no client ever sees.
 const EPOCH_FENCE: &str = "PrepareEpochFence";
 
-pub(super) async fn handle<R: Runtime>(
-    transactions: &Rc<Transactions<R>>,
+pub(super) async fn handle(
+    transactions: &Rc<Transactions>,
     context: &RequestContext,
     request: ListTransactionsRequest,
 ) -> ResponseFrame {

@@ -16,7 +16,6 @@ use coreline_formats::protocol::manage_trash::{
     CHECK_ROOM, LIST, ManageTrashRequest, ManageTrashResponse, PURGE, REPLACE, TrashedTopic, UNDELETE,
 };
 use coreline_formats::protocol::topic_name::beginning;
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use std::collections::BTreeSet;
@@ -26,9 +25,9 @@ const TIMEOUT_MS: i32 = 25_000;
 
 type Found<'a> = (&'a TopicImage, &'a Trashed);
 
-pub(super) async fn handle<R: Runtime>(
-    shard: &Shard<R>,
-    node: &MetadataAccess<'_, R>,
+pub(super) async fn handle(
+    shard: &Shard,
+    node: &MetadataAccess<'_>,
     request: ManageTrashRequest,
 ) -> ManageTrashResponse {
     let done = match request.action {
@@ -52,7 +51,7 @@ fn invalid<T>(message: String) -> Result<T, CommandError> {
     Err(CommandError::new(ErrorCode::InvalidRequest, message))
 }
 
-async fn list<R: Runtime>(node: &MetadataAccess<'_, R>) -> Result<Vec<TrashedTopic>, CommandError> {
+async fn list(node: &MetadataAccess<'_>) -> Result<Vec<TrashedTopic>, CommandError> {
     let image = node.newest_image(TIMEOUT_MS).await?;
     let seen =
         image.trash().filter(|(_, trashed)| node.rights.sees(Operation::Describe, Resource::Topic(&trashed.name)));
@@ -60,11 +59,7 @@ async fn list<R: Runtime>(node: &MetadataAccess<'_, R>) -> Result<Vec<TrashedTop
 }
 
 /// Leaves out the topics that the client may not delete: their deletion fails anyway.
-async fn check_room<R: Runtime>(
-    shard: &Shard<R>,
-    node: &MetadataAccess<'_, R>,
-    names: &[String],
-) -> Result<(), CommandError> {
+async fn check_room(shard: &Shard, node: &MetadataAccess<'_>, names: &[String]) -> Result<(), CommandError> {
     let (image, pauses, mut seen) = (shard.image(), Pauses::new(node.runtime), BTreeSet::new());
     let may_delete = |resource| node.rights.sees(Operation::Delete, resource);
     for name in names {
@@ -79,10 +74,7 @@ async fn check_room<R: Runtime>(
     Ok(())
 }
 
-async fn change<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
-    request: &ManageTrashRequest,
-) -> Result<Vec<TrashedTopic>, CommandError> {
+async fn change(node: &MetadataAccess<'_>, request: &ManageTrashRequest) -> Result<Vec<TrashedTopic>, CommandError> {
     let (pauses, mut names) = (Pauses::new(node.runtime), BTreeSet::new());
     for name in &request.names {
         check_rights(node, request, name)?;
@@ -134,8 +126,8 @@ async fn change<R: Runtime>(
 }
 
 /// Returns the retention time with which a topic comes back. Refuses one that has passed in the trash: all records would go at once.
-fn check_retention<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+fn check_retention(
+    node: &MetadataAccess<'_>,
     image: &ClusterImage,
     request: &ManageTrashRequest,
     (topic, trashed): Found<'_>,
@@ -167,11 +159,7 @@ fn next_name<'a>(request: &'a ManageTrashRequest, name: &'a str) -> &'a str {
 }
 
 /// As for CreateTopics and DeleteTopics, a permission on the cluster counts for all topics.
-fn check_rights<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
-    request: &ManageTrashRequest,
-    name: &str,
-) -> Result<(), CommandError> {
+fn check_rights(node: &MetadataAccess<'_>, request: &ManageTrashRequest, name: &str) -> Result<(), CommandError> {
     let (next, returns) = (next_name(request, name), request.action != PURGE);
     let needed = [
         (Operation::Delete, name, true),

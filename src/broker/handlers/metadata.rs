@@ -6,8 +6,7 @@ use super::support::client_view::ClientView;
 use super::support::missing_topics::MissingTopics;
 use crate::Shard;
 use crate::cores::pauses::Pauses;
-use crate::net::Close;
-use crate::net::RequestContext;
+use crate::net::{Close, RequestContext};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_cluster::settings::cluster_values;
 use coreline_formats::error_code::ErrorCode;
@@ -15,7 +14,7 @@ use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_formats::log::local_schema_logs::is_local_log;
 use coreline_formats::protocol::codec::{LastArray, text};
 use coreline_formats::protocol::{ResponseFrame, topic_name};
-use coreline_io::{Runtime, Tasks};
+use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use coreline_security::{Resource, Rights};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -61,8 +60,8 @@ fn wanted(version: i16, topics: Option<Vec<MetadataRequestTopic>>) -> Result<Wan
     Ok(Wanted::Some { names, ids })
 }
 
-pub(super) async fn handle<R: Runtime>(
-    shard: &Rc<Shard<R>>,
+pub(super) async fn handle(
+    shard: &Rc<Shard>,
     missing_topics: &Rc<MissingTopics>,
     context: &RequestContext,
     mut request: MetadataRequest,
@@ -127,7 +126,7 @@ pub(super) async fn handle<R: Runtime>(
 /// Removes the names of topics that the client may not describe, and of those that are missing and that the client may
 /// not create. Returns them with their error.
 async fn take_refused(
-    tasks: &impl Tasks,
+    tasks: &Runtime,
     names: &mut BTreeSet<String>,
     rights: &Rights,
     image: &ClusterImage,
@@ -185,7 +184,7 @@ fn refused_id(version: i16, id: TopicId, error: ErrorCode) -> MetadataResponseTo
         .with_topic_authorized_operations(NO_OPERATIONS)
 }
 
-fn describe<R: Runtime>(view: &ClientView<'_, R>, version: i16, topic: &TopicImage) -> MetadataResponseTopic {
+fn describe(view: &ClientView<'_>, version: i16, topic: &TopicImage) -> MetadataResponseTopic {
     let partitions = topic.partitions.iter().enumerate().map(|(index, partition)| {
         let is_offline = view.is_on_offline_disk(topic.partition_id(index));
         let (error, leader) = match view.leader(partition) {
@@ -224,7 +223,7 @@ fn describe<R: Runtime>(view: &ClientView<'_, R>, version: i16, topic: &TopicIma
 ///
 /// While no broker serves clients, as when all of them stop, it names the fenced ones: librdkafka forgets every broker
 /// that a response leaves out, and would never connect again if that were all.
-fn cluster<R: Runtime>(view: &ClientView<'_, R>, image: &ClusterImage) -> MetadataResponse {
+fn cluster(view: &ClientView<'_>, image: &ClusterImage) -> MetadataResponse {
     let fenced = if view.brokers.is_empty() { view.fenced() } else { Vec::new() };
     let brokers = view.brokers.iter().chain(&fenced).map(|broker| {
         MetadataResponseBroker::default()

@@ -121,10 +121,8 @@ use coreline_audit::Recorder;
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
-use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::fetch_session::MovedSession;
-use coreline_formats::protocol::{ResponseFrame, unsupported_groups};
-use coreline_io::Runtime;
+use coreline_formats::protocol::{ApiKey, ResponseFrame, unsupported_groups};
 use coreline_monitoring::latency::Stage;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -142,24 +140,24 @@ use support::slow_decoding::HeavyRequests;
 
 /// Handles the requests of one shard, and keeps state between them. Lives as long as the shard.
 #[derive(Debug)]
-pub(crate) struct Handlers<R: Runtime> {
-    shard: Rc<Shard<R>>,
-    fetch: FetchHandler<R>,
-    produce: ProduceHandler<R>,
+pub(crate) struct Handlers {
+    shard: Rc<Shard>,
+    fetch: FetchHandler,
+    produce: ProduceHandler,
     producer_ids: Rc<ProducerIds>,
     missing_topics: Rc<MissingTopics>,
-    groups: Rc<Groups<R>>,
-    transactions: Rc<Transactions<R>>,
+    groups: Rc<Groups>,
+    transactions: Rc<Transactions>,
     heavy: HeavyRequests,
-    replication: Rc<Replication<R>>,
-    features: Features<R>,
+    replication: Rc<Replication>,
+    features: Features,
     self_tests: SelfTests,
     metrics_page: PageSource,
 }
 
-impl<R: Runtime> Handlers<R> {
+impl Handlers {
     /// Creates the handlers of a shard. Call this once per shard: the handlers subscribe to events of the store.
-    pub(crate) fn new(shard: Rc<Shard<R>>) -> Rc<Self> {
+    pub(crate) fn new(shard: Rc<Shard>) -> Rc<Self> {
         let fetch = FetchHandler::new(Rc::clone(&shard));
         let groups = groups::start(&shard);
         let transactions = transactions::start(&shard);
@@ -181,17 +179,17 @@ impl<R: Runtime> Handlers<R> {
     }
 
     /// Returns the shard.
-    pub(crate) fn shard(&self) -> &Rc<Shard<R>> {
+    pub(crate) fn shard(&self) -> &Rc<Shard> {
         &self.shard
     }
 
     /// Returns the replication of the shard.
-    pub(crate) fn replication(&self) -> &Replication<R> {
+    pub(crate) fn replication(&self) -> &Replication {
         &self.replication
     }
 
     /// Returns the features of the shard.
-    pub(crate) fn features(&self) -> &Features<R> {
+    pub(crate) fn features(&self) -> &Features {
         &self.features
     }
 
@@ -255,7 +253,7 @@ impl<R: Runtime> Handlers<R> {
         body: Bytes,
         memory: &Reservation,
         timeline: &RequestTimeline,
-        feature: Option<&Rc<dyn Feature<R>>>,
+        feature: Option<&Rc<dyn Feature>>,
     ) -> Result<ResponseFrame, Close> {
         let (shard, request) = (&self.shard, &context.request);
         let (ids, transactions, version) = (&self.producer_ids, &self.transactions, request.header.api_version);
@@ -520,7 +518,7 @@ impl<R: Runtime> Handlers<R> {
     }
 }
 
-impl<R: Runtime> Service for Handlers<R> {
+impl Service for Handlers {
     type SessionState = Vec<MovedSession>;
 
     fn remove_session_state(&self, session: &Session) -> Self::SessionState {

@@ -7,15 +7,14 @@ use coreline_cluster::controller::{ClusterImage, CommandError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionId, PartitionIndex};
 use coreline_formats::protocol::move_partition::{MovePartitionRequest, MovePartitionResponse, PlacedPartition};
-use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use std::rc::Rc;
 
 /// The core in requests that move nothing.
 const ONLY_LIST: i32 = -1;
 
-pub(super) async fn handle<R: Runtime>(
-    shard: &Rc<Shard<R>>,
+pub(super) async fn handle(
+    shard: &Rc<Shard>,
     context: &RequestContext,
     request: MovePartitionRequest,
 ) -> MovePartitionResponse {
@@ -28,10 +27,7 @@ pub(super) async fn handle<R: Runtime>(
     }
 }
 
-pub(super) async fn move_or_list<R: Runtime>(
-    shard: &Rc<Shard<R>>,
-    request: MovePartitionRequest,
-) -> MovePartitionResponse {
+pub(super) async fn move_or_list(shard: &Rc<Shard>, request: MovePartitionRequest) -> MovePartitionResponse {
     let found = match u16::try_from(request.to_core) {
         Ok(to) => move_one(shard, &request, to).await,
         Err(_) if request.to_core == ONLY_LIST => placed(shard, &shard.image(), &request),
@@ -49,8 +45,8 @@ pub(super) async fn move_or_list<R: Runtime>(
 }
 
 /// Returns the new place of the partition. The metadata of this shard may not show it: a stopping shard gets no more.
-async fn move_one<R: Runtime>(
-    shard: &Rc<Shard<R>>,
+async fn move_one(
+    shard: &Rc<Shard>,
     request: &MovePartitionRequest,
     to: u16,
 ) -> Result<Vec<PlacedPartition>, CommandError> {
@@ -65,8 +61,8 @@ async fn move_one<R: Runtime>(
 }
 
 /// Lists the partitions that were asked for, as far as they are on this node.
-fn placed<R: Runtime>(
-    shard: &Shard<R>,
+fn placed(
+    shard: &Shard,
     image: &ClusterImage,
     request: &MovePartitionRequest,
 ) -> Result<Vec<PlacedPartition>, CommandError> {

@@ -14,9 +14,7 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_coordinators::groups::Request;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
-use coreline_formats::protocol::OFFSETS_BY_TOPIC_ID;
-use coreline_formats::protocol::codec;
-use coreline_io::Runtime;
+use coreline_formats::protocol::{OFFSETS_BY_TOPIC_ID, codec};
 use coreline_monitoring::latency::{Stage, Timeline};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -26,11 +24,7 @@ use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, TopicN
 use std::rc::Rc;
 use uuid::Uuid;
 
-pub(super) async fn handle<R: Runtime>(
-    groups: &Rc<Groups<R>>,
-    mut context: RequestContext,
-    body: BytesMut,
-) -> Result<Handled, Close> {
+pub(super) async fn handle(groups: &Rc<Groups>, mut context: RequestContext, body: BytesMut) -> Result<Handled, Close> {
     let shard = groups.shard();
     let request: OffsetCommitRequest = codec::decode(&context.request, body.freeze()).map_err(Close::because)?;
     context.timeline.mark_now(Stage::Parse, || shard.runtime.now().nanos);
@@ -52,11 +46,11 @@ pub(super) async fn handle<R: Runtime>(
 }
 
 /// A commit whose partitions were sent to the coordinator, except for those that are refused.
-struct PendingCommit<R: Runtime> {
+struct PendingCommit {
     /// The topics of the request, in order.
     topics: Vec<Topic>,
     /// The call to the coordinator; `None` without partitions for it.
-    call: Option<Result<PendingCall<R, GroupKind>, ErrorCode>>,
+    call: Option<Result<PendingCall<GroupKind>, ErrorCode>>,
     /// Present if the commit counts as a reset by a tool.
     reset: Option<OffsetReset>,
 }
@@ -70,12 +64,12 @@ struct Topic {
     partitions: Vec<(i32, bool)>,
 }
 
-async fn begin<R: Runtime>(
-    groups: &Rc<Groups<R>>,
+async fn begin(
+    groups: &Rc<Groups>,
     context: &RequestContext,
     image: &ClusterImage,
     mut request: OffsetCommitRequest,
-) -> PendingCommit<R> {
+) -> PendingCommit {
     let by_id = context.request.header.api_version >= OFFSETS_BY_TOPIC_ID;
     let group_allowed = context.rights.check(Operation::Read, Resource::Group(&request.group_id));
     let find = |topic: &mut OffsetCommitRequestTopic| {
@@ -115,7 +109,7 @@ async fn begin<R: Runtime>(
     PendingCommit { topics, call, reset }
 }
 
-impl<R: Runtime> PendingCommit<R> {
+impl PendingCommit {
     async fn response(self, timeline: &mut Timeline) -> OffsetCommitResponse {
         let result = match self.call {
             Some(Ok(call)) => {

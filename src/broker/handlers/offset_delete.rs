@@ -8,7 +8,6 @@ use crate::net::RequestContext;
 use coreline_cluster::controller::ClusterImage;
 use coreline_coordinators::groups::Request;
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::offset_delete_request::OffsetDeleteRequestPartition;
@@ -17,8 +16,8 @@ use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicN
 use std::collections::HashMap;
 use std::rc::Rc;
 
-pub(super) async fn handle<R: Runtime>(
-    groups: &Rc<Groups<R>>,
+pub(super) async fn handle(
+    groups: &Rc<Groups>,
     context: &RequestContext,
     image: &ClusterImage,
     mut request: OffsetDeleteRequest,

@@ -13,7 +13,7 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_coordinators::groups::Request;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::OFFSETS_BY_TOPIC_ID;
-use coreline_io::{Runtime, Tasks};
+use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
@@ -30,8 +30,8 @@ const MULTIPLE: i16 = 8;
 /// The first version with an error code for the whole group.
 const GROUP_ERROR: i16 = 2;
 
-pub(super) async fn handle<R: Runtime>(
-    groups: &Rc<Groups<R>>,
+pub(super) async fn handle(
+    groups: &Rc<Groups>,
     context: &RequestContext,
     image: &ClusterImage,
     mut request: OffsetFetchRequest,
@@ -66,8 +66,8 @@ pub(super) async fn handle<R: Runtime>(
 }
 
 /// Asks the coordinator of a group. The future that this returns waits for the answer.
-async fn ask<R: Runtime>(
-    groups: &Rc<Groups<R>>,
+async fn ask(
+    groups: &Rc<Groups>,
     context: &RequestContext,
     image: &ClusterImage,
     mut group: OffsetFetchRequestGroup,
@@ -102,7 +102,7 @@ async fn ask<R: Runtime>(
 /// Sets the names of topics that a request names by id. Removes partitions that it names again. Also removes topics that
 /// do not exist, and those that the client may not describe, and returns their part of the response.
 async fn take_refused(
-    tasks: &impl Tasks,
+    tasks: &Runtime,
     context: &RequestContext,
     image: &ClusterImage,
     group: &mut OffsetFetchRequestGroup,

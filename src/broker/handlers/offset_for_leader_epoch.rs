@@ -9,7 +9,6 @@ use crate::cores::resolve::{by_name, check_complete, enter_named, known_epoch, l
 use crate::net::RequestContext;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset};
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_store::EpochEnd;
@@ -17,8 +16,8 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPa
 use kafka_protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
 use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
-pub(super) async fn handle<R: Runtime>(
-    shard: &Shard<R>,
+pub(super) async fn handle(
+    shard: &Shard,
     context: &RequestContext,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {

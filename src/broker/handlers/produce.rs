@@ -32,7 +32,7 @@ use coreline_formats::ids::PartitionId;
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_formats::protocol::produce::{self, PartitionOutcome, ProduceRequest, ProduceTopic, TopicOutcome};
 use coreline_formats::protocol::{self, ApiKey, ResponseFrame};
-use coreline_io::{Monotonic, Runtime};
+use coreline_io::Monotonic;
 use coreline_mirror::topic_restore::incomplete_message;
 use coreline_monitoring::latency::{Flush, Stage, Timeline};
 use coreline_security::acl_binding::Operation;
@@ -131,7 +131,7 @@ impl RoutedBatches {
     }
 
     /// Looks up the shards in a newer image. A partition that is not in the image stays with its old shard, which refuses it.
-    fn reroute<R: Runtime>(self, node: &Shard<R>, image: &ClusterImage) -> Self {
+    fn reroute(self, node: &Shard, image: &ClusterImage) -> Self {
         let mut routed = Self::default();
         for (before, TargetBatches { places, batches }) in self.by_target {
             for (place, batch) in places.into_iter().zip(batches) {
@@ -162,15 +162,15 @@ enum Permit {
 
 /// Handles the Produce requests of one shard.
 #[derive(Debug)]
-pub(super) struct ProduceHandler<R: Runtime> {
-    pub(super) shard: Rc<Shard<R>>,
-    pub(super) transactions: Rc<Transactions<R>>,
+pub(super) struct ProduceHandler {
+    pub(super) shard: Rc<Shard>,
+    pub(super) transactions: Rc<Transactions>,
     /// The appends on other shards that wait for other replicas.
     pub(super) remote_appends: RemoteAppends,
 }
 
-impl<R: Runtime> ProduceHandler<R> {
-    pub(super) fn new(shard: Rc<Shard<R>>, transactions: Rc<Transactions<R>>) -> Self {
+impl ProduceHandler {
+    pub(super) fn new(shard: Rc<Shard>, transactions: Rc<Transactions>) -> Self {
         Self { shard, transactions, remote_appends: RemoteAppends::default() }
     }
 
@@ -496,8 +496,8 @@ fn is_zstd(batch: &[u8]) -> bool {
 }
 
 /// Waits for all appends and builds the response.
-async fn respond<R: Runtime>(
-    (shard, listener, gaps, weight): (Rc<Shard<R>>, ListenerId, GapCheck, Weight),
+async fn respond(
+    (shard, listener, gaps, weight): (Rc<Shard>, ListenerId, GapCheck, Weight),
     request: protocol::Request,
     acks: i16,
     mut outcomes: Vec<TopicOutcome>,

@@ -5,7 +5,6 @@ use super::support::quorum_voters::{NamedVoter, check_quorum, warning};
 use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::node_messages::QuorumCall;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use std::time::Duration;
@@ -13,10 +12,7 @@ use std::time::Duration;
 /// How long the change may take. The request does not say how long the client waits.
 const WITHIN: Duration = Duration::from_secs(20);
 
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
-    request: RemoveRaftVoterRequest,
-) -> RemoveRaftVoterResponse {
+pub(super) async fn handle(node: &MetadataAccess<'_>, request: RemoveRaftVoterRequest) -> RemoveRaftVoterResponse {
     match remove(node, &request).await {
         Ok(warning) => RemoveRaftVoterResponse::default().with_error_message(warning.as_deref().map(text)),
         Err(error) => {
@@ -27,10 +23,7 @@ pub(super) async fn handle<R: Runtime>(
 }
 
 /// Removes the voter. Returns what the operator should know of the new quorum.
-async fn remove<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
-    request: &RemoveRaftVoterRequest,
-) -> Result<Option<String>, CommandError> {
+async fn remove(node: &MetadataAccess<'_>, request: &RemoveRaftVoterRequest) -> Result<Option<String>, CommandError> {
     node.rights.check_cluster(Operation::Alter)?;
     let voter = NamedVoter {
         cluster_id: request.cluster_id.as_deref(),

@@ -4,11 +4,10 @@ use super::support::delegation_tokens::{change, find, no_time};
 use super::support::metadata_access::MetadataAccess;
 use coreline_cluster::controller::commands::SecurityCommand;
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Runtime;
 use kafka_protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(super) async fn handle(
+    node: &MetadataAccess<'_>,
     request: RenewDelegationTokenRequest,
 ) -> RenewDelegationTokenResponse {
     let response = RenewDelegationTokenResponse::default();
@@ -18,10 +17,7 @@ pub(super) async fn handle<R: Runtime>(
     }
 }
 
-async fn renew<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
-    request: &RenewDelegationTokenRequest,
-) -> Result<i64, ErrorCode> {
+async fn renew(node: &MetadataAccess<'_>, request: &RenewDelegationTokenRequest) -> Result<i64, ErrorCode> {
     let (rules, token) = find(node, &request.hmac).await?;
     let client = &node.identity.principal;
     let expires_ms = rules.renew(&token, client, request.renew_period_ms, node.runtime.wall_ms())?;

@@ -7,18 +7,13 @@ use bytes::Bytes;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec;
 use coreline_formats::protocol::replica_fetch::{ReplicaFetchRequest, ReplicaNews, STREAMING, encode};
-use coreline_io::Runtime;
 use coreline_monitoring::latency::Stage;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;
 use std::rc::Rc;
 
-pub(super) fn handle<R: Runtime>(
-    replication: &Rc<Replication<R>>,
-    context: RequestContext,
-    body: Bytes,
-) -> Result<Handled, Close> {
+pub(super) fn handle(replication: &Rc<Replication>, context: RequestContext, body: Bytes) -> Result<Handled, Close> {
     let RequestContext { request, session, mut timeline, rights, .. } = context;
     let shard = replication.shard();
     if let Err(error) = rights.check(Operation::ClusterAction, Resource::Cluster) {

@@ -6,14 +6,13 @@ use crate::net::RequestContext;
 use crate::self_test::{SelfTests, directories};
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::protocol::self_test::{DURATION_MAX_MS, SelfTestRequest, SelfTestResponse, Step};
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;
 use std::time::Duration;
 
-pub(super) async fn handle<R: Runtime>(
-    shard: &Shard<R>,
+pub(super) async fn handle(
+    shard: &Shard,
     tests: &SelfTests,
     context: &RequestContext,
     request: SelfTestRequest,
@@ -25,8 +24,8 @@ pub(super) async fn handle<R: Runtime>(
     })
 }
 
-async fn run<R: Runtime>(
-    shard: &Shard<R>,
+async fn run(
+    shard: &Shard,
     tests: &SelfTests,
     context: &RequestContext,
     SelfTestRequest { step: number, target, duration_ms, .. }: SelfTestRequest,

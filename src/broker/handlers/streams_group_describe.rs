@@ -13,7 +13,6 @@ use coreline_coordinators::groups::streams::Description;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::ResponseFrame;
 use coreline_formats::protocol::streams_group::{self, DescribeResponse, DescribedGroup};
-use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use coreline_security::{Resource, Rights};
 use kafka_protocol::messages::StreamsGroupDescribeRequest;
@@ -23,8 +22,8 @@ use std::sync::Arc;
 /// The status of a topology's description (KIP-1331) that only a plugin could store.
 const NOT_STORED: i8 = 1;
 
-pub(super) async fn handle<R: Runtime>(
-    groups: &Rc<Groups<R>>,
+pub(super) async fn handle(
+    groups: &Rc<Groups>,
     context: &RequestContext,
     mut request: StreamsGroupDescribeRequest,
 ) -> ResponseFrame {

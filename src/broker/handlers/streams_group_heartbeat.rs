@@ -18,7 +18,6 @@ use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::streams_group::{self, HeartbeatRequest, HeartbeatResponse, StatusCode, TopicInfo};
 use coreline_formats::protocol::{ResponseFrame, topic_name};
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -29,9 +28,9 @@ use std::rc::Rc;
 /// How long a heartbeat waits for new topics, so that its response can tell why they were refused.
 const CREATED_WITHIN_MS: i32 = 1000;
 
-pub(super) async fn handle<R: Runtime>(
-    shard: &Rc<Shard<R>>,
-    groups: &Rc<Groups<R>>,
+pub(super) async fn handle(
+    shard: &Rc<Shard>,
+    groups: &Rc<Groups>,
     context: &RequestContext,
     body: Bytes,
 ) -> Result<ResponseFrame, Close> {
@@ -57,8 +56,8 @@ pub(super) async fn handle<R: Runtime>(
     Ok(streams_group::respond(&context.request, |buf, version| response.put_with(buf, version, list.as_deref())))
 }
 
-async fn call<R: Runtime>(
-    groups: &Rc<Groups<R>>,
+async fn call(
+    groups: &Rc<Groups>,
     context: &RequestContext,
     request: HeartbeatRequest,
 ) -> Result<HeartbeatResult, CommandError> {
@@ -97,7 +96,7 @@ fn check_names(topics: &BTreeSet<&str>) -> Result<(), CommandError> {
 
 /// Creates internal topics, and returns what kept them from being created. As in Kafka, none is created unless the client
 /// may create all of them.
-async fn create<R: Runtime>(node: &MetadataAccess<'_, R>, topics: &[TopicInfo]) -> Option<String> {
+async fn create(node: &MetadataAccess<'_>, topics: &[TopicInfo]) -> Option<String> {
     if topics.is_empty() {
         return None;
     }

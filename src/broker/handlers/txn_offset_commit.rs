@@ -15,7 +15,6 @@ use coreline_coordinators::groups::Request;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{ProducerEpoch, ProducerId, TopicId};
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_store::{TxnProducer, TxnState, VerificationGuard};
@@ -37,9 +36,9 @@ const V2: i16 = 5;
 /// The first version that names topics by id (KIP-1319).
 const BY_TOPIC_ID: i16 = 6;
 
-pub(super) async fn handle<R: Runtime>(
-    groups: &Rc<Groups<R>>,
-    transactions: &Rc<Transactions<R>>,
+pub(super) async fn handle(
+    groups: &Rc<Groups>,
+    transactions: &Rc<Transactions>,
     context: &RequestContext,
     mut request: TxnOffsetCommitRequest,
 ) -> TxnOffsetCommitResponse {
@@ -124,9 +123,9 @@ fn keep_known(image: &ClusterImage, topic: &mut TxnOffsetCommitRequestTopic) -> 
     (!topic.partitions.is_empty()).then_some(known.id)
 }
 
-async fn commit<R: Runtime>(
-    groups: &Rc<Groups<R>>,
-    transactions: &Rc<Transactions<R>>,
+async fn commit(
+    groups: &Rc<Groups>,
+    transactions: &Rc<Transactions>,
     context: &RequestContext,
     request: TxnOffsetCommitRequest,
     topic_ids: Vec<TopicId>,
@@ -154,9 +153,9 @@ async fn commit<R: Runtime>(
 }
 
 /// Makes sure that the group's partition is in the transaction.
-async fn verify<R: Runtime>(
-    groups: &Rc<Groups<R>>,
-    transactions: &Rc<Transactions<R>>,
+async fn verify(
+    groups: &Rc<Groups>,
+    transactions: &Rc<Transactions>,
     version: i16,
     request: &TxnOffsetCommitRequest,
 ) -> Result<Option<VerificationGuard>, ErrorCode> {

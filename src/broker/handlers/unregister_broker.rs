@@ -5,14 +5,10 @@ use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
-    request: UnregisterBrokerRequest,
-) -> UnregisterBrokerResponse {
+pub(super) async fn handle(node: &MetadataAccess<'_>, request: UnregisterBrokerRequest) -> UnregisterBrokerResponse {
     match unregister(node, BrokerId(request.broker_id.0)).await {
         Ok(warning) => UnregisterBrokerResponse::default().with_error_message(warning.as_deref().map(text)),
         Err(error) => {
@@ -23,7 +19,7 @@ pub(super) async fn handle<R: Runtime>(
 }
 
 /// Removes the broker. Returns a warning if it still has replicas.
-async fn unregister<R: Runtime>(node: &MetadataAccess<'_, R>, id: BrokerId) -> Result<Option<String>, CommandError> {
+async fn unregister(node: &MetadataAccess<'_>, id: BrokerId) -> Result<Option<String>, CommandError> {
     node.rights.check_cluster(Operation::Alter)?;
     if node.node_of(id) == node.node_id() && node.config.quorum.is_broker {
         let message = format!("Broker ID {id} is this broker, which is running: stop it instead");

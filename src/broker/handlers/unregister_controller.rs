@@ -5,15 +5,14 @@ use super::support::metadata_access::MetadataAccess;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
 
 /// How long the node may take to learn of a voter that has just been removed.
 const CATCH_UP_MS: i32 = 10_000;
 
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(super) async fn handle(
+    node: &MetadataAccess<'_>,
     request: UnregisterControllerRequest,
 ) -> UnregisterControllerResponse {
     let response = UnregisterControllerResponse::default();
@@ -23,7 +22,7 @@ pub(super) async fn handle<R: Runtime>(
     }
 }
 
-async fn check_removed<R: Runtime>(node: &MetadataAccess<'_, R>, id: BrokerId) -> Result<(), CommandError> {
+async fn check_removed(node: &MetadataAccess<'_>, id: BrokerId) -> Result<(), CommandError> {
     node.rights.check_cluster(Operation::Alter)?;
     let image = node.newest_image(CATCH_UP_MS).await?;
     if image.voters.values().any(|voter| voter.node == id) || (image.voters.is_empty() && id == node.node_id()) {

@@ -4,7 +4,6 @@ use super::support::metadata_access::MetadataAccess;
 use coreline_cluster::controller::feature_updates::{FeatureUpdate, UpgradeType};
 use coreline_cluster::controller::{Command, Outcome};
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
@@ -13,8 +12,8 @@ use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 /// The last version whose responses have a result for each feature.
 const RESULTS_UP_TO: i16 = 1;
 
-pub(super) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(super) async fn handle(
+    node: &MetadataAccess<'_>,
     version: i16,
     request: UpdateFeaturesRequest,
 ) -> UpdateFeaturesResponse {

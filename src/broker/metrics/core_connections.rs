@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 const STEP: usize = 16;
 
 /// Lists the connections of a core that a filter selects, in short steps.
-pub(crate) async fn core_connections<R: Runtime>(shard: &Shard<R>, filter: &str) -> DescribeConnectionsResponse {
+pub(crate) async fn core_connections(shard: &Shard, filter: &str) -> DescribeConnectionsResponse {
     let (mut found, mut next) = (DescribeConnectionsResponse::default(), 0);
     let steps = Steps::begin(&shard.runtime, &shard.meters.longest_scrape_step);
     loop {
@@ -36,7 +36,7 @@ pub(crate) async fn core_connections<R: Runtime>(shard: &Shard<R>, filter: &str)
 }
 
 /// Closes connections of a core, also at the controller listener. Returns their number.
-pub(crate) async fn disconnect_on_core<R: Runtime>(shard: &Shard<R>, disconnect: &Disconnect) -> i64 {
+pub(crate) async fn disconnect_on_core(shard: &Shard, disconnect: &Disconnect) -> i64 {
     let mut count = disconnect_among(&shard.runtime, &shard.meters, disconnect).await;
     if let Some(meters) = shard.meters.controller_listener.get() {
         count += disconnect_among(&shard.runtime, meters, disconnect).await;
@@ -45,7 +45,7 @@ pub(crate) async fn disconnect_on_core<R: Runtime>(shard: &Shard<R>, disconnect:
 }
 
 /// Closes connections of the listeners that have these meters, in short steps. Returns their number.
-pub(crate) async fn disconnect_among<R: Runtime>(runtime: &R, meters: &Meters, disconnect: &Disconnect) -> i64 {
+pub(crate) async fn disconnect_among(runtime: &Runtime, meters: &Meters, disconnect: &Disconnect) -> i64 {
     let (mut count, mut next) = (0, 0);
     let steps = Steps::begin(runtime, &meters.longest_scrape_step);
     let mut closes = |principal: &Principal, peer: SocketAddr| {

@@ -5,7 +5,6 @@ use super::steps::Steps;
 use crate::Shard;
 use coreline_config::PollChoice;
 use coreline_formats::protocol::describe_load::CoreRow;
-use coreline_io::Runtime;
 
 /// Converts a counter to the protocol's type.
 pub(crate) fn signed(number: u64) -> i64 {
@@ -13,7 +12,7 @@ pub(crate) fn signed(number: u64) -> i64 {
 }
 
 /// Reads the counters of a core. The topics are read in short steps.
-pub(crate) async fn core_load<R: Runtime>(shard: &Shard<R>, with_topics: bool) -> CoreLoad {
+pub(crate) async fn core_load(shard: &Shard, with_topics: bool) -> CoreLoad {
     let counters = shard.runtime.counters();
     let (stalls, longest_stall) = shard.runtime.stalled();
     let polls_always = shard.config.poll == PollChoice::Dedicated;

@@ -6,7 +6,6 @@ use super::steps::Steps;
 use crate::Shard;
 use coreline_cluster::controller::topic_cores::{TopicCores, limit};
 use coreline_formats::protocol::describe_traffic::{DiskTotals, TopicPeak};
-use coreline_io::Runtime;
 use coreline_store::StoreStats;
 use std::path::Path;
 
@@ -16,7 +15,7 @@ pub(crate) const LISTED_CLIENTS_MAX: usize = 250;
 const STEP: usize = 32;
 
 /// Reads the counters of a core. The topics are read in short steps.
-pub(crate) async fn core_traffic<R: Runtime>(shard: &Shard<R>, with_topics: bool) -> CoreTraffic {
+pub(crate) async fn core_traffic(shard: &Shard, with_topics: bool) -> CoreTraffic {
     let load = core_load(shard, with_topics).await;
     let steps = Steps::begin(&shard.runtime, &shard.meters.longest_scrape_step);
     let clients = shard.meters.heaviest_clients(shard.runtime.now(), LISTED_CLIENTS_MAX);
@@ -30,7 +29,7 @@ pub(crate) async fn core_traffic<R: Runtime>(shard: &Shard<R>, with_topics: bool
 }
 
 /// Returns the highest load of each busy topic whose partitions can move, and its cores.
-async fn peaks<R: Runtime>(shard: &Shard<R>, steps: &Steps<'_, R>) -> Vec<TopicPeak> {
+async fn peaks(shard: &Shard, steps: &Steps<'_>) -> Vec<TopicPeak> {
     let (image, peaks, mut rows) = (shard.image(), shard.meters.topic_peaks.borrow().clone(), Vec::new());
     let number = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
     for (id, load) in peaks.all() {
@@ -50,7 +49,7 @@ async fn peaks<R: Runtime>(shard: &Shard<R>, steps: &Steps<'_, R>) -> Vec<TopicP
 }
 
 /// Returns the I/O of this core in each log directory that it uses.
-fn disks<R: Runtime>(shard: &Shard<R>) -> Vec<DiskTotals> {
+fn disks(shard: &Shard) -> Vec<DiskTotals> {
     match shard.store.several() {
         Some(several) => several.stats().map(|(dir, stats)| disk_totals(&dir.path, &stats)).collect(),
         None => vec![disk_totals(&shard.config.data_dir, &shard.store.stats())],

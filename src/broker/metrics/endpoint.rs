@@ -25,9 +25,8 @@ use coreline_config::{BrokerConfig, METRICS_TOKEN};
 use coreline_formats::ids::BrokerId;
 use coreline_io::sync::{Notify, Semaphore};
 use coreline_io::{Runtime, TaskGroup, within};
-use coreline_monitoring::metrics::Family;
 use coreline_monitoring::metrics::http::{OK, Reader, Resource, Status, UNAVAILABLE};
-use coreline_monitoring::metrics::{Format, Page};
+use coreline_monitoring::metrics::{Family, Format, Page};
 use coreline_shards::{Blocking, ShardId};
 use flume::Sender;
 use futures_util::future::{Either, LocalBoxFuture, join3, select};
@@ -54,16 +53,16 @@ pub(crate) type GatherReport = Box<dyn Fn() -> LocalBoxFuture<'static, ShardRepo
 pub(crate) type ReadQuorum = Box<dyn Fn() -> QuorumStatus>;
 
 /// What answers for a node that runs.
-struct Serving<R: Runtime> {
+struct Serving {
     config: Arc<BrokerConfig>,
     metadata: ControllerHandle,
     quorum: ReadQuorum,
     security: Vec<Arc<ServerSecurity>>,
     /// The shard of a node that serves clients; `None` for a controller alone.
-    broker: Option<ServingShard<R>>,
+    broker: Option<ServingShard>,
 }
 
-impl<R: Runtime> Serving<R> {
+impl Serving {
     /// Returns what is wrong with the node, the most severe first.
     async fn problems(&self) -> Vec<Problem> {
         match &self.broker {
@@ -98,21 +97,21 @@ impl<R: Runtime> Serving<R> {
 }
 
 /// A shard that serves clients, and the function that gathers its report.
-struct ServingShard<R: Runtime> {
-    shard: Rc<Shard<R>>,
+struct ServingShard {
+    shard: Rc<Shard>,
     report: GatherReport,
 }
 
 /// Answers scrapes and health checks. It lives as long as the node runs.
-pub(crate) struct Endpoint<R: Runtime> {
-    runtime: R,
+pub(crate) struct Endpoint {
+    runtime: Runtime,
     helpers: Blocking,
     /// Reads the resource usage of the process; `None` in a simulation.
     process: Option<fn() -> ProcessUsage>,
     /// What the node does before it serves clients.
     phase: Cell<&'static str>,
     /// Present once the node serves clients, or other nodes if it is a controller alone.
-    serving: OnceCell<Serving<R>>,
+    serving: OnceCell<Serving>,
     /// Notified when `serving` is there.
     began: Notify,
     /// Notified when a scrape has not got all series.
@@ -124,7 +123,7 @@ pub(crate) struct Endpoint<R: Runtime> {
     lock: Rc<Semaphore>,
 }
 
-impl<R: Runtime> std::fmt::Debug for Endpoint<R> {
+impl std::fmt::Debug for Endpoint {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Endpoint").finish_non_exhaustive()
     }
@@ -135,9 +134,9 @@ fn line(status: Status, text: &str) -> EndpointPage {
     EndpointPage { status, content_type: PLAIN, body: vec![Bytes::from(format!("{text}\n"))] }
 }
 
-impl<R: Runtime> Endpoint<R> {
+impl Endpoint {
     /// Creates the endpoint of a node that starts. `helpers` run work that would hold the core.
-    pub(crate) fn new(runtime: R, helpers: Blocking, process: Option<fn() -> ProcessUsage>) -> Rc<Self> {
+    pub(crate) fn new(runtime: Runtime, helpers: Blocking, process: Option<fn() -> ProcessUsage>) -> Rc<Self> {
         Rc::new(Self {
             runtime,
             helpers,
@@ -159,7 +158,7 @@ impl<R: Runtime> Endpoint<R> {
     }
 
     /// Notes that all shards serve clients. `report` gathers the report of `shard`, which is this one.
-    pub(crate) fn serves(&self, shard: Rc<Shard<R>>, report: GatherReport, quorum: ReadQuorum) {
+    pub(crate) fn serves(&self, shard: Rc<Shard>, report: GatherReport, quorum: ReadQuorum) {
         let (config, metadata) = (Arc::clone(&shard.config), shard.controller.clone());
         let security = shard.security.clone();
         self.begin_serving(Serving {
@@ -182,7 +181,7 @@ impl<R: Runtime> Endpoint<R> {
         self.begin_serving(Serving { config, metadata, quorum, security: vec![security], broker: None });
     }
 
-    fn begin_serving(&self, serving: Serving<R>) {
+    fn begin_serving(&self, serving: Serving) {
         assert!(self.serving.set(serving).is_ok(), "a node begins to serve once");
         self.began.notify_all();
     }
@@ -295,7 +294,7 @@ impl<R: Runtime> Endpoint<R> {
 
     /// Checks that the node serves clients, and if asked also that another node may be restarted: this one takes part in
     /// the metadata, and its partitions have all their replicas. A controller alone has no partitions.
-    async fn check(&self, serving: &Serving<R>, for_restart: bool) -> Result<(), String> {
+    async fn check(&self, serving: &Serving, for_restart: bool) -> Result<(), String> {
         if serving.broker.as_ref().is_some_and(|broker| broker.shard.shutdown.is_requested()) {
             return Err("the node is shutting down".to_owned());
         }
@@ -316,7 +315,7 @@ impl<R: Runtime> Endpoint<R> {
     }
 
     /// Gathers the report of every shard and makes the page. Works on one core at a time.
-    async fn page(&self, serving: &Serving<R>, format: Format, reader: Reader) -> Vec<Bytes> {
+    async fn page(&self, serving: &Serving, format: Format, reader: Reader) -> Vec<Bytes> {
         let _lock = self.lock.acquire(1).await;
         let (mut shards, mut is_stopping, none) = (Vec::new(), false, Cell::default());
         let mut longest_step = &none;
@@ -385,7 +384,7 @@ impl<R: Runtime> Endpoint<R> {
     }
 }
 
-async fn report_of<R: Runtime>(serving: &ServingShard<R>, id: ShardId) -> Option<ShardReport> {
+async fn report_of(serving: &ServingShard, id: ShardId) -> Option<ShardReport> {
     if id == serving.shard.id {
         return Some((serving.report)().await);
     }
@@ -399,8 +398,7 @@ async fn report_of<R: Runtime>(serving: &ServingShard<R>, id: ShardId) -> Option
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_io::Clock as _;
-    use coreline_io::sim::{DiskFaults, SimNode, SimOptions, SimRuntime, SimWorld};
+    use coreline_io::sim::{DiskFaults, SimNode, SimOptions, SimWorld};
     use futures_util::future::{join, pending, ready};
 
     #[test]
@@ -418,7 +416,7 @@ mod tests {
         assert_eq!(page, None);
     }
 
-    fn ask(world: &SimWorld, endpoint: &Endpoint<SimRuntime>, resource: Resource) -> (Status, String) {
+    fn ask(world: &SimWorld, endpoint: &Endpoint, resource: Resource) -> (Status, String) {
         let EndpointPage { status, body, .. } = world.block_on(endpoint.respond(resource, Reader::Trusted));
         (status, String::from_utf8(body.concat()).expect("text"))
     }
@@ -437,7 +435,7 @@ mod tests {
     }
 
     /// Returns the endpoint of a controller without the broker role, and the status of the quorum that it reads.
-    fn controller(machine: &SimNode) -> (Rc<Endpoint<SimRuntime>>, Rc<Cell<QuorumStatus>>) {
+    fn controller(machine: &SimNode) -> (Rc<Endpoint>, Rc<Cell<QuorumStatus>>) {
         let endpoint = Endpoint::new(machine.runtime(), Blocking::inline(), None);
         let metadata =
             ControllerHandle::new(Arc::default(), |_| unreachable!("no command"), |_| unreachable!("no call"));

@@ -5,7 +5,7 @@ use super::top_clients::CANDIDATES;
 use crate::Shard;
 use coreline_config::PollChoice;
 use coreline_formats::ids::TopicId;
-use coreline_io::{Counters, Runtime};
+use coreline_io::Counters;
 use coreline_monitoring::latency::Span;
 use coreline_monitoring::metrics::{Family, Samples, Value};
 use coreline_security::quota::QuotaKey;
@@ -18,7 +18,7 @@ const LATE_MS: i64 = 5 * 60_000;
 const STEP: usize = 32;
 
 /// Gathers the report of a shard. Calls `pause` after each short step, so that other tasks may run.
-pub async fn gather<R: Runtime>(shard: &Shard<R>, handlers: HandlerStats, pause: &impl AsyncFn()) -> ShardReport {
+pub async fn gather(shard: &Shard, handlers: HandlerStats, pause: &impl AsyncFn()) -> ShardReport {
     // The newest image each time: the counters of a topic that is created meanwhile must not be dropped.
     let known = |id| shard.image().topic_by_id(id).is_some();
     let leads = |id| shard.image().partition(id).is_some_and(|partition| partition.leader == shard.node_id());
@@ -60,12 +60,7 @@ pub async fn gather<R: Runtime>(shard: &Shard<R>, handlers: HandlerStats, pause:
 }
 
 /// Adds what Fetch requests have read, by topic, and drops the numbers of deleted topics.
-async fn fetches<R: Runtime>(
-    shard: &Shard<R>,
-    report: &mut ShardReport,
-    known: impl Fn(TopicId) -> bool,
-    pause: &impl AsyncFn(),
-) {
+async fn fetches(shard: &Shard, report: &mut ShardReport, known: impl Fn(TopicId) -> bool, pause: &impl AsyncFn()) {
     let topics = shard.meters.fetched_topics();
     for step in topics.chunks(STEP) {
         for id in step {
@@ -80,12 +75,12 @@ async fn fetches<R: Runtime>(
 }
 
 /// Returns the time before which the last batch of a late transaction was written.
-fn late_before_ms<R: Runtime>(shard: &Shard<R>) -> i64 {
+fn late_before_ms(shard: &Shard) -> i64 {
     shard.runtime.wall_ms() - shard.config.integer("transaction.max.timeout.ms") - LATE_MS
 }
 
 /// Adds latencies, one histogram in each step: each has three thousand cells.
-async fn latencies<R: Runtime>(shard: &Shard<R>, report: &mut ShardReport, pause: &impl AsyncFn()) {
+async fn latencies(shard: &Shard, report: &mut ShardReport, pause: &impl AsyncFn()) {
     for (api, part) in shard.latencies.parts() {
         report.recent.extend(shard.latencies.row(api, part, Span::Recent, shard.runtime.now()));
         pause().await;
@@ -94,7 +89,7 @@ async fn latencies<R: Runtime>(shard: &Shard<R>, report: &mut ShardReport, pause
     pause().await;
 }
 
-fn requests<R: Runtime>(shard: &Shard<R>, samples: &mut Samples) {
+fn requests(shard: &Shard, samples: &mut Samples) {
     for (api, count) in shard.latencies.answered() {
         samples.put(Family::Requests, &[("request", api.name())], Value::Whole(count));
     }
@@ -103,7 +98,7 @@ fn requests<R: Runtime>(shard: &Shard<R>, samples: &mut Samples) {
     }
 }
 
-fn connections<R: Runtime>(shard: &Shard<R>, samples: &mut Samples) {
+fn connections(shard: &Shard, samples: &mut Samples) {
     let meters = &shard.meters;
     samples.whole(Family::Connections, meters.connections.get());
     samples.whole(Family::ListenerConnections, meters.connections.get());
@@ -196,7 +191,7 @@ fn log(survey: &Survey, loaded: u64, samples: &mut Samples) {
     all.into_iter().for_each(|(family, value)| samples.whole(family, value));
 }
 
-fn copied_bytes<R: Runtime>(shard: &Shard<R>, survey: &Survey, counters: &Counters, samples: &mut Samples) {
+fn copied_bytes(shard: &Shard, survey: &Survey, counters: &Counters, samples: &mut Samples) {
     let copies = [
         ("frame", shard.meters.frame_copied_bytes.get()),
         ("batch", shard.meters.batch_copied_bytes.get()),
@@ -209,7 +204,7 @@ fn copied_bytes<R: Runtime>(shard: &Shard<R>, survey: &Survey, counters: &Counte
     }
 }
 
-fn runtime<R: Runtime>(shard: &Shard<R>, counters: &Counters, samples: &mut Samples) {
+fn runtime(shard: &Shard, counters: &Counters, samples: &mut Samples) {
     samples.whole(Family::ReceivedBytes, counters.recv_bytes);
     samples.whole(Family::SentBytes, counters.send_bytes);
     for (result, bytes) in [
@@ -248,7 +243,7 @@ fn runtime<R: Runtime>(shard: &Shard<R>, counters: &Counters, samples: &mut Samp
 }
 
 /// Returns the share of time that the core was idle. A core that polls all the time never is, whatever its load.
-fn idle_share<R: Runtime>(shard: &Shard<R>, counters: &Counters) -> Option<f64> {
+fn idle_share(shard: &Shard, counters: &Counters) -> Option<f64> {
     let is_known = counters.cpu_nanos > 0 && shard.config.poll != PollChoice::Dedicated;
     let used = Duration::from_nanos(counters.cpu_nanos);
     is_known.then(|| shard.meters.busy.idle_share(shard.runtime.now(), used))

@@ -43,7 +43,7 @@ impl History {
     }
 
     /// Follows the metadata until the future is dropped.
-    pub(super) async fn follow<R: Runtime>(&self, runtime: &R, metadata: &ControllerHandle, here: BrokerId) {
+    pub(super) async fn follow(&self, runtime: &Runtime, metadata: &ControllerHandle, here: BrokerId) {
         let mut seen = metadata.image();
         self.note_brokers(&seen, runtime.now());
         loop {
@@ -73,10 +73,8 @@ impl History {
 mod tests {
     use super::*;
     use crate::metrics::absent_brokers::GONE_AFTER;
-    use coreline_cluster::controller::ClusterImage;
-    use coreline_cluster::controller::{Member, MetadataRecord};
+    use coreline_cluster::controller::{ClusterImage, Member, MetadataRecord};
     use coreline_formats::ids::{PartitionIndex, TopicId};
-    use coreline_io::Clock as _;
     use coreline_io::sim::{SimOptions, SimWorld};
     use futures_util::future::select;
     use std::pin::pin;

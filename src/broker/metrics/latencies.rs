@@ -96,7 +96,7 @@ impl Latencies {
 
     /// Returns the latencies of a period, and at most `slowest` single requests. Other tasks may run between two
     /// histograms.
-    pub async fn snapshot<R: Runtime>(&self, runtime: &R, span: Span, slowest: usize) -> Snapshot {
+    pub async fn snapshot(&self, runtime: &Runtime, span: Span, slowest: usize) -> Snapshot {
         let mut rows = Vec::new();
         for (api, part) in self.parts() {
             if !matches!(part, Part::Local | Part::Remote) {

@@ -9,7 +9,7 @@ use coreline_cluster::controller::credential_encryption::forgotten_key;
 use coreline_cluster::stalls::self_check::Symptom;
 use coreline_cluster::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_formats::protocol::describe_health::SLOW_DISK;
-use coreline_io::{Monotonic, Runtime, within};
+use coreline_io::{Monotonic, within};
 use coreline_security::keyring;
 use coreline_shards::ShardId;
 use futures_util::future::join_all;
@@ -143,7 +143,7 @@ pub(super) fn problems_of_node(symptom: Option<Symptom>, security: &[Arc<ServerS
 }
 
 /// Returns all problems of a broker, the most severe first. Any of its shards can ask.
-pub(crate) async fn problems_of_broker<R: Runtime>(shard: &Shard<R>) -> Vec<Problem> {
+pub(crate) async fn problems_of_broker(shard: &Shard) -> Vec<Problem> {
     let mut problems = problems_of_cores(shard).await;
     problems.extend(problems_of_node(shard.symptom.get(), &shard.security));
     problems
@@ -172,7 +172,7 @@ pub(crate) async fn problems_of_broker<R: Runtime>(shard: &Shard<R>) -> Vec<Prob
 ///
 /// # Errors
 /// A core does not respond.
-pub(crate) async fn has_full_disk<R: Runtime>(shard: &Shard<R>) -> Result<bool, String> {
+pub(crate) async fn has_full_disk(shard: &Shard) -> Result<bool, String> {
     let problems = problems_of_broker(shard).await;
     match problems.first() {
         Some(stopped @ Problem::StoppedCore(_)) => Err(stopped.message(&shard.config.data_dir)),
@@ -186,7 +186,7 @@ pub(crate) async fn has_full_disk<R: Runtime>(shard: &Shard<R>) -> Result<bool, 
 }
 
 /// Returns what the cores of a broker say about themselves, without any access to the disk.
-pub(super) async fn problems_of_cores<R: Runtime>(shard: &Shard<R>) -> Vec<Problem> {
+pub(super) async fn problems_of_cores(shard: &Shard) -> Vec<Problem> {
     let hung = Thresholds::from_millis(shard.config.integer(THRESHOLD_KEY)).hung();
     let ask = async |core| match within(&shard.runtime, RESPONSE_MAX, shard.mesh.probe(core, Request::Health)).await {
         Some(Ok(Reply::Health { disk_is_full, unfinished_write, may_be_replaced })) => [

@@ -43,8 +43,8 @@ pub(super) fn takes_part(quorum: &QuorumStatus) -> Result<(), String> {
 /// # Errors
 /// The number of partitions with a replica that is not in sync, and the broker of the first one. It names no topic: nobody
 /// logs in for a health check.
-pub(super) async fn is_replicated<R: Runtime>(
-    runtime: &R,
+pub(super) async fn is_replicated(
+    runtime: &Runtime,
     image: &ClusterImage,
     (here, of_node): (BrokerId, ElectionSettings),
     history: &History,

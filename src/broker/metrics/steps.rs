@@ -6,17 +6,17 @@ use std::time::Duration;
 
 /// The steps of the work for one scrape on one core.
 #[derive(Debug)]
-pub struct Steps<'a, R: Runtime> {
-    runtime: &'a R,
+pub struct Steps<'a> {
+    runtime: &'a Runtime,
     /// When the current step began.
     began: Cell<Monotonic>,
     /// The longest step of all scrapes, for the metric that shows it.
     longest: &'a Cell<Duration>,
 }
 
-impl<'a, R: Runtime> Steps<'a, R> {
+impl<'a> Steps<'a> {
     /// Begins the first step. `longest` is raised to the duration of longer steps.
-    pub fn begin(runtime: &'a R, longest: &'a Cell<Duration>) -> Self {
+    pub fn begin(runtime: &'a Runtime, longest: &'a Cell<Duration>) -> Self {
         Self { runtime, began: Cell::new(runtime.now()), longest }
     }
 
@@ -43,7 +43,6 @@ impl<'a, R: Runtime> Steps<'a, R> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_io::Clock as _;
     use coreline_io::sim::{SimOptions, SimWorld};
 
     #[test]

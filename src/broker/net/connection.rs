@@ -50,8 +50,7 @@ use coreline_security::{Mechanism, Principal, Rights};
 use coreline_shards::ShardId;
 use futures_util::future::{Either, select};
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
@@ -260,16 +259,15 @@ impl<S: Stream> Connection<S> {
 
     /// Serves the connection until it ends or moves to another shard. Logs one line if it ends with an error. `unread` are
     /// bytes that were read before.
-    pub(crate) async fn serve<R, V>(
+    pub(crate) async fn serve<V>(
         self: Rc<Self>,
-        runtime: R,
+        runtime: Runtime,
         service: Rc<V>,
         limits: ConnectionLimits,
         unread: BytesMut,
         mut steering: Option<(Rc<ConnectionMover>, Steering)>,
     ) -> Option<Leaving>
     where
-        R: Runtime,
         V: Service,
     {
         let ConnectionLimits { request_bytes_max, memory, latencies, meters, security } = limits;
@@ -321,14 +319,13 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Serves requests until the connection ends; returns the shard to which it moves, if it does.
-    async fn serve_requests<R, V>(
+    async fn serve_requests<V>(
         self: &Rc<Self>,
-        shard: &Environment<R, V>,
+        shard: &Environment<V>,
         frames: &mut FrameReader,
         steering: &mut Option<(Rc<ConnectionMover>, Steering)>,
     ) -> Result<Option<ShardId>, End>
     where
-        R: Runtime,
         V: Service,
     {
         let runtime = &shard.runtime;
@@ -417,9 +414,9 @@ impl<S: Stream> Connection<S> {
     /// # Errors
     /// The client is gone. It must not keep its place until then: one that opens a connection for each request would
     /// take those of all others.
-    async fn mute<R: Runtime, V>(
+    async fn mute<V>(
         &self,
-        shard: &Environment<R, V>,
+        shard: &Environment<V>,
         frames: &mut FrameReader,
         (quota, wait): (QuotaKey, Duration),
     ) -> Result<(), FrameError> {
@@ -440,15 +437,8 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Returns what the client may do, and begins to count what the request uses of its quotas.
-    fn begin<R, V>(
-        &self,
-        shard: &Environment<R, V>,
-        request: &Request,
-        bytes: usize,
-        core_nanos: u64,
-    ) -> (Rights, Usage)
+    fn begin<V>(&self, shard: &Environment<V>, request: &Request, bytes: usize, core_nanos: u64) -> (Rights, Usage)
     where
-        R: Runtime,
         V: Service,
     {
         let Session { identity, host, login, .. } = &*self.session.borrow();
@@ -468,16 +458,15 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Serves a request. Returns how long its client must wait before the next one, and because of which quota.
-    async fn serve_request<R, V>(
+    async fn serve_request<V>(
         self: &Rc<Self>,
-        shard: &Environment<R, V>,
+        shard: &Environment<V>,
         frames: &mut FrameReader,
         frame: Frame,
         mut timeline: Timeline,
         core_nanos: u64,
     ) -> Result<Option<(QuotaKey, Duration)>, End>
     where
-        R: Runtime,
         V: Service,
     {
         let runtime = &shard.runtime;
@@ -583,15 +572,14 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Writes a response. No other one may be pending.
-    async fn write_response<R, V>(
+    async fn write_response<V>(
         &self,
-        shard: &Environment<R, V>,
+        shard: &Environment<V>,
         response: TimedResponse,
         info: RequestInfo,
         usage: &Usage,
     ) -> Result<(), End>
     where
-        R: Runtime,
         V: Service,
     {
         let runtime = &shard.runtime;
@@ -629,9 +617,8 @@ impl<S: Stream> Connection<S> {
 
     /// Answers a client that authenticates, and remembers who it is. The request's memory is returned already: a client
     /// that is refused waits for a moment.
-    async fn log_in<R, V>(&self, shard: &Environment<R, V>, gate: &Gate, message: Message<'_>) -> Result<(), End>
+    async fn log_in<V>(&self, shard: &Environment<V>, gate: &Gate, message: Message<'_>) -> Result<(), End>
     where
-        R: Runtime,
         V: Service,
     {
         let image = shard.service.look(|image| image.security.clone());
@@ -663,15 +650,14 @@ impl<S: Stream> Connection<S> {
         }
     }
 
-    async fn push_response<R, V>(
+    async fn push_response<V>(
         self: &Rc<Self>,
-        shard: &Environment<R, V>,
+        shard: &Environment<V>,
         response: PendingResponse,
         info: RequestInfo,
         memory: Reservation,
     ) -> Result<(), End>
     where
-        R: Runtime,
         V: Service,
     {
         if self.writer.borrow().is_none() {
@@ -687,9 +673,9 @@ impl<S: Stream> Connection<S> {
         if self.pipeline.push(response, info, memory).await { Ok(()) } else { Err(End::Closed) }
     }
 
-    async fn write_responses<R: Runtime>(
+    async fn write_responses(
         self: Rc<Self>,
-        runtime: R,
+        runtime: Runtime,
         latencies: Rc<Latencies>,
         meters: Rc<Meters>,
         security: Arc<ServerSecurity>,
@@ -734,8 +720,8 @@ pub(crate) struct Leaving {
 }
 
 /// The parts of its shard that a connection uses.
-struct Environment<R, V> {
-    runtime: R,
+struct Environment<V> {
+    runtime: Runtime,
     service: Rc<V>,
     memory: RequestMemory,
     latencies: Rc<Latencies>,
@@ -789,15 +775,15 @@ fn settled(handled: Handled, usage: &Usage) -> Handled {
 }
 
 /// Returns the task that held the core longest while the request was served, and for how long.
-fn longest_stall<R: Runtime>(runtime: &R, timeline: &Timeline) -> Option<coreline_monitoring::latency::Stall> {
+fn longest_stall(runtime: &Runtime, timeline: &Timeline) -> Option<coreline_monitoring::latency::Stall> {
     let at = |nanos| Monotonic { nanos };
     let (task, took) = runtime.longest_stall_between(at(timeline.begun()), at(timeline.ended()))?;
     Some(coreline_monitoring::latency::Stall { task: task.to_owned(), nanos: took.as_nanos() as u64 })
 }
 
 /// Waits for the next request of a client that has not authenticated.
-async fn login_within<R: Runtime>(
-    runtime: &R,
+async fn login_within(
+    runtime: &Runtime,
     left: Duration,
     next: impl Future<Output = Result<Frame, FrameError>>,
 ) -> Result<Frame, End> {

@@ -85,9 +85,9 @@ pub(crate) enum FrameError {
 
 /// The client that sends frames, and the shard's clock.
 #[derive(Debug)]
-pub(crate) struct Peer<'a, R, S> {
+pub(crate) struct Peer<'a, S> {
     /// The shard's runtime.
-    pub runtime: &'a R,
+    pub runtime: &'a Runtime,
     /// The client's stream.
     pub stream: &'a S,
     /// When bytes of a large frame arrived last. A large frame may take longer than a connection may be idle.
@@ -154,7 +154,7 @@ impl FrameReader {
     /// # Errors
     /// The client closed the connection, announced an invalid size, or stopped while others waited for memory; or the
     /// socket failed.
-    pub(crate) async fn next<R: Runtime, S: Stream>(&mut self, peer: Peer<'_, R, S>) -> Result<Frame, FrameError> {
+    pub(crate) async fn next<S: Stream>(&mut self, peer: Peer<'_, S>) -> Result<Frame, FrameError> {
         let stream = peer.stream;
         let size = loop {
             if let Some(size) = self.next_size()? {
@@ -225,7 +225,7 @@ impl FrameReader {
         Ok(self.buf.split_to(size))
     }
 
-    async fn large<R: Runtime, S: Stream>(&mut self, peer: &Peer<'_, R, S>, size: usize) -> Result<Frame, FrameError> {
+    async fn large<S: Stream>(&mut self, peer: &Peer<'_, S>, size: usize) -> Result<Frame, FrameError> {
         self.buf.advance(SIZE_LEN);
         let ahead = self.buf.len().min(size);
         if ahead < size {
@@ -287,10 +287,10 @@ struct Reading {
 
 impl Reading {
     /// Reserves memory for the bytes after the first `received`: for all of them, or for the next piece. Waits for room.
-    async fn make_room<R: Runtime, S: Stream>(
+    async fn make_room<S: Stream>(
         &mut self,
         memory: &RequestMemory,
-        peer: &Peer<'_, R, S>,
+        peer: &Peer<'_, S>,
         received: usize,
     ) -> Result<(), FrameError> {
         let more = self.next_end(received).saturating_sub(self.reserved.bytes());
@@ -339,10 +339,10 @@ impl Reading {
 
     /// Waits until the client has sent more, after the first `received` bytes. A client that stops keeps its memory as long
     /// as no other request needs it.
-    async fn wait<R: Runtime, S: Stream, T>(
+    async fn wait<S: Stream, T>(
         &self,
         memory: &RequestMemory,
-        peer: &Peer<'_, R, S>,
+        peer: &Peer<'_, S>,
         received: usize,
         least: usize,
         mut sent: impl AsyncFnMut(usize) -> IoResult<T>,

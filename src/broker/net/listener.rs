@@ -17,7 +17,7 @@ use coreline_config::{BrokerConfig, ListenerId};
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::describe_connections::ConnectionRow;
 use coreline_io::sync::Notify;
-use coreline_io::{IoErrorKind, Listener, Monotonic, Runtime, Stream};
+use coreline_io::{IoErrorKind, Listener, Monotonic, Runtime, Socket, Stream};
 use coreline_security::{Principal, SecurityProtocol};
 use coreline_shards::ShardId;
 use futures_util::future::{Either, join_all, select};
@@ -53,9 +53,9 @@ const IDLE_SEARCH_MIN: Duration = Duration::from_millis(100);
 
 /// A socket on which one shard accepts connections.
 #[derive(Debug)]
-pub(crate) struct OpenListener<L> {
+pub(crate) struct OpenListener {
     /// The socket.
-    pub socket: L,
+    pub socket: Listener,
     /// The listener in the configuration.
     pub id: ListenerId,
     /// The core whose own port this is (`coreline.core.port`); `None` if all cores share the port.
@@ -121,11 +121,11 @@ impl<S> Connections<S> {
 }
 
 /// One shard's listener and its connections.
-struct Server<R: Runtime, V> {
-    runtime: R,
+struct Server<V> {
+    runtime: Runtime,
     service: Rc<V>,
     options: ListenerOptions,
-    connections: Connections<Transport<R::Stream>>,
+    connections: Connections<Transport<Socket>>,
     /// True once no connection may open any more.
     has_stopped: Cell<bool>,
     /// Connections that get no answer before they are closed.
@@ -135,7 +135,7 @@ struct Server<R: Runtime, V> {
     search_at: Cell<Monotonic>,
 }
 
-impl<R: Runtime, V> OpenConnections for Server<R, V> {
+impl<V> OpenConnections for Server<V> {
     fn describe_from(&self, first: u64, config: &BrokerConfig, now: Monotonic) -> Option<(u64, ConnectionRow)> {
         let open = self.connections.open.borrow();
         open.range(first..).next().map(|(id, connection)| (*id, connection.describe(config, now)))
@@ -170,9 +170,9 @@ struct MovingState<T> {
 ///
 /// # Panics
 /// If there is no listener.
-pub(crate) async fn serve<R: Runtime, V: Service>(
-    runtime: R,
-    listeners: Vec<OpenListener<R::Listener>>,
+pub(crate) async fn serve<V: Service>(
+    runtime: Runtime,
+    listeners: Vec<OpenListener>,
     service: Rc<V>,
     options: ListenerOptions,
     stop: impl Future<Output = ()>,
@@ -208,8 +208,8 @@ pub(crate) async fn serve<R: Runtime, V: Service>(
     }
 }
 
-impl<R: Runtime, V: Service> Server<R, V> {
-    async fn accept(self: &Rc<Self>, listener: &OpenListener<R::Listener>) {
+impl<V: Service> Server<V> {
+    async fn accept(self: &Rc<Self>, listener: &OpenListener) {
         let OpenListener { socket, id, core } = listener;
         let (runtime, slots, security) = (&self.runtime, &self.options.slots, &self.options.limits.security);
         let (mut full_lines, mut error_lines) = (LineLimit::new(1, WARN_EVERY), LineLimit::new(1, WARN_EVERY));
@@ -308,7 +308,7 @@ impl<R: Runtime, V: Service> Server<R, V> {
     }
 
     /// Closes a connection that is refused, after some time.
-    fn dismiss(self: &Rc<Self>, stream: R::Stream, hold: Duration) {
+    fn dismiss(self: &Rc<Self>, stream: Socket, hold: Duration) {
         if hold.is_zero() || self.held.get() >= HELD_MAX {
             return;
         }
@@ -358,7 +358,7 @@ impl<R: Runtime, V: Service> Server<R, V> {
     /// Has the TLS handshake of a connection completed, and then serves it.
     fn spawn_handshake(
         self: &Rc<Self>,
-        stream: R::Stream,
+        stream: Socket,
         mut session: Session,
         slot: ConnectionSlot,
         steering: Option<Steering>,
@@ -407,7 +407,7 @@ impl<R: Runtime, V: Service> Server<R, V> {
         let Some(mover) = &self.options.mover else { return std::future::pending().await };
         loop {
             let packed = mover.arrivals.next().await;
-            match mover.receive::<R, MovingState<V::SessionState>>(&self.runtime, packed) {
+            match mover.receive::<MovingState<V::SessionState>>(&self.runtime, packed) {
                 Ok(MovingConnection { stream, unread, steering, state }) => {
                     let MovingState { session, tls, slot, service_state } = state;
                     self.service.insert_session_state(service_state);
@@ -421,7 +421,7 @@ impl<R: Runtime, V: Service> Server<R, V> {
 
     fn spawn_connection(
         self: &Rc<Self>,
-        stream: Transport<R::Stream>,
+        stream: Transport<Socket>,
         session: Session,
         slot: ConnectionSlot,
         unread: BytesMut,

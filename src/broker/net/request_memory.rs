@@ -17,7 +17,7 @@
 //!
 //! Requests of followers count as small up to 256 KiB: those that hold the memory may wait for them.
 
-use coreline_io::Clock;
+use coreline_io::Runtime;
 use coreline_io::sync::{Notify, Semaphore};
 use futures_util::future::select;
 use std::cell::Cell;
@@ -272,7 +272,7 @@ impl Reservation {
     }
 
     /// Reserves `more` bytes for a half-read request as soon as there is room, or takes the permit to exceed the limit.
-    pub(crate) async fn grow_half_read(&mut self, clock: &impl Clock, more: usize) {
+    pub(crate) async fn grow_half_read(&mut self, clock: &Runtime, more: usize) {
         let memory = Rc::clone(&self.memory);
         let _waiting = memory.wait();
         let _first = memory.half_read_queue.acquire(1).await;

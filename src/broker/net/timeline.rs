@@ -58,7 +58,7 @@ impl RequestTimeline {
 
     /// Runs the handler so that the log can name the request if it holds the core. Fetch is left out: it is frequent, and
     /// its work is divided into short steps.
-    pub async fn named<F: Future>(&self, runtime: &impl Runtime, api: ApiKey, handler: F) -> F::Output {
+    pub async fn named<F: Future>(&self, runtime: &Runtime, api: ApiKey, handler: F) -> F::Output {
         let work = (api != ApiKey::Fetch).then(|| -> Work {
             let RequestClient { address, id, principal, .. } = self.client.clone();
             Arc::new(fmt::from_fn(move |f| {

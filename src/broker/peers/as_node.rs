@@ -7,7 +7,6 @@ use coreline_formats::protocol::client_frame::{decode_answer, encode_request};
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::forward::ForwardRequest;
 use coreline_formats::protocol::frame::SIZE_LEN;
-use coreline_io::Runtime;
 use kafka_protocol::protocol::Request;
 use std::time::Duration;
 
@@ -19,7 +18,7 @@ pub(crate) fn check_error(code: i16, message: Option<&str>) -> Result<(), String
     }
 }
 
-impl<R: Runtime> Peers<R> {
+impl Peers {
     /// Sends a request as [`call_alone`](Self::call_alone) does. The error says why there is no response.
     pub(crate) async fn call_as_node<Q: Request>(
         &self,

@@ -8,7 +8,7 @@ use coreline_formats::protocol::client_frame::{decode_answer, encode_request, ne
 use coreline_formats::protocol::replica_fetch::ReplicaFetchRequest;
 use coreline_formats::protocol::source_versions::{API_VERSIONS_VERSION, SourceVersions, check_response};
 use coreline_io::sync::{Notify, OneshotReceiver, OneshotSender, Permit, oneshot};
-use coreline_io::{Monotonic, Runtime, Stream, TaskGroup};
+use coreline_io::{Monotonic, Runtime, Socket, Stream, TaskGroup};
 use futures_util::FutureExt;
 use futures_util::future::{Either, select};
 use kafka_protocol::messages::ApiVersionsRequest;
@@ -89,9 +89,9 @@ impl<S: Stream> Shared<S> {
 }
 
 /// An open connection. Dropping it closes it, even if calls wait for answers.
-pub struct Connection<R: Runtime> {
-    runtime: R,
-    shared: Rc<Shared<Transport<R::Stream>>>,
+pub struct Connection {
+    runtime: Runtime,
+    shared: Rc<Shared<Transport<Socket>>>,
     client_id: StrBytes,
     group: TaskGroup,
     /// When another connection should take the place of this one; `None` for never.
@@ -104,24 +104,24 @@ pub struct Connection<R: Runtime> {
     pub(super) place: Option<Permit>,
 }
 
-impl<R: Runtime> std::fmt::Debug for Connection<R> {
+impl std::fmt::Debug for Connection {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Connection").field("is_closed", &self.is_closed()).finish_non_exhaustive()
     }
 }
 
-impl<R: Runtime> Drop for Connection<R> {
+impl Drop for Connection {
     fn drop(&mut self) {
         self.shared.close();
     }
 }
 
-impl<R: Runtime> Connection<R> {
+impl Connection {
     /// Begins to use a stream, which `security` has made secure.
     pub(super) fn new(
-        runtime: &R,
+        runtime: &Runtime,
         security: &Rc<Outgoing>,
-        Secured { stream, lifetime }: Secured<R::Stream>,
+        Secured { stream, lifetime }: Secured<Socket>,
         client_id: &str,
         group: TaskGroup,
         fetched_bytes: Rc<Cell<u64>>,
@@ -218,7 +218,7 @@ impl<R: Runtime> Connection<R> {
         version: i16,
         request: &Q,
         timeout: Duration,
-    ) -> impl Future<Output = Result<Q::Response, PeerError>> + use<'_, R, Q> {
+    ) -> impl Future<Output = Result<Q::Response, PeerError>> + use<'_, Q> {
         let sent = self.send(version, request);
         async move { self.receive::<Q>(version, sent?, timeout).await }
     }
@@ -289,13 +289,13 @@ impl<R: Runtime> Connection<R> {
 }
 
 /// A request that waits for its answer.
-struct Watched<'a, R: Runtime> {
-    connection: &'a Connection<R>,
+struct Watched<'a> {
+    connection: &'a Connection,
     id: i32,
     until: Monotonic,
 }
 
-impl<R: Runtime> Drop for Watched<'_, R> {
+impl Drop for Watched<'_> {
     fn drop(&mut self) {
         let Connection { runtime, shared, group, .. } = self.connection;
         if !shared.waits_for(self.id) {
@@ -324,7 +324,7 @@ async fn write<S: Stream>(shared: Rc<Shared<S>>) {
     shared.is_writing.set(false);
 }
 
-async fn read<R: Runtime>(runtime: R, shared: Rc<Shared<Transport<R::Stream>>>, security: Rc<Outgoing>) {
+async fn read(runtime: Runtime, shared: Rc<Shared<Transport<Socket>>>, security: Rc<Outgoing>) {
     let (mut buffer, mut has_answered) = (BytesMut::new(), false);
     while !shared.closed.get() {
         buffer.reserve(READ_BYTES);

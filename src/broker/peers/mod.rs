@@ -85,16 +85,16 @@ impl Opening {
 }
 
 /// Connections to one node that serve one call at a time.
-struct Pool<R: Runtime> {
-    idle: RefCell<Vec<Connection<R>>>,
+struct Pool {
+    idle: RefCell<Vec<Connection>>,
     /// The node's own turn, which calls to a silent node cannot take away.
     turn: Rc<Semaphore>,
     /// Notified when a call has got no answer.
     failed: Notify,
 }
 
-impl<R: Runtime> Pool<R> {
-    fn take(&self) -> Option<Connection<R>> {
+impl Pool {
+    fn take(&self) -> Option<Connection> {
         let mut idle = self.idle.borrow_mut();
         idle.retain(|connection| !connection.is_used_up());
         idle.pop()
@@ -117,8 +117,8 @@ impl Limits {
 }
 
 /// The connections of a shard to other nodes.
-pub struct Peers<R: Runtime> {
-    runtime: R,
+pub struct Peers {
+    runtime: Runtime,
     names: NameLookups,
     /// Makes connections secure.
     security: Rc<Outgoing>,
@@ -127,32 +127,32 @@ pub struct Peers<R: Runtime> {
     group: TaskGroup,
     /// Bytes of answers to ReplicaFetch.
     fetched_bytes: Rc<Cell<u64>>,
-    open: RefCell<BTreeMap<Address, Rc<Connection<R>>>>,
+    open: RefCell<BTreeMap<Address, Rc<Connection>>>,
     opening: RefCell<BTreeMap<Address, Rc<Opening>>>,
-    pools: RefCell<BTreeMap<Address, Rc<Pool<R>>>>,
+    pools: RefCell<BTreeMap<Address, Rc<Pool>>>,
     limits: RefCell<Limits>,
     warned: Cell<Option<Monotonic>>,
     /// True if the nodes belong to another cluster.
     is_foreign: Cell<bool>,
 }
 
-impl<R: Runtime> std::fmt::Debug for Peers<R> {
+impl std::fmt::Debug for Peers {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Peers").field("open", &self.open.borrow().len()).finish_non_exhaustive()
     }
 }
 
-impl<R: Runtime> Peers<R> {
+impl Peers {
     /// Creates an empty set of connections to listeners with PLAINTEXT. Other nodes see `client_id` as the client of the
     /// requests.
-    pub fn new(runtime: R, helpers: Blocking, client_id: impl Into<String>) -> Rc<Self> {
+    pub fn new(runtime: Runtime, helpers: Blocking, client_id: impl Into<String>) -> Rc<Self> {
         let security = Outgoing::new(ClientSecurity::default(), helpers.clone());
         Self::secure(runtime, NameLookups::new(helpers), security, client_id, TaskGroup::Replication)
     }
 
     /// Creates an empty set of connections that `security` makes secure. Their tasks are in `group`.
     pub fn secure(
-        runtime: R,
+        runtime: Runtime,
         names: NameLookups,
         security: Rc<Outgoing>,
         client_id: impl Into<String>,
@@ -178,7 +178,7 @@ impl<R: Runtime> Peers<R> {
 
     /// Creates an empty set of connections to the brokers of another cluster. Their responses are checked before they are
     /// decoded, so only the versions that [`Self::source_versions`] chooses can be sent.
-    pub fn foreign(runtime: R, helpers: Blocking, security: ClientSecurity, client_id: String) -> Rc<Self> {
+    pub fn foreign(runtime: Runtime, helpers: Blocking, security: ClientSecurity, client_id: String) -> Rc<Self> {
         let (security, names) = (Outgoing::foreign(security, helpers.clone()), NameLookups::new(helpers));
         let peers = Self::secure(runtime, names, security, client_id, TaskGroup::Replication);
         peers.is_foreign.set(true);
@@ -289,7 +289,7 @@ impl<R: Runtime> Peers<R> {
     /// connections than turns.
     fn close_surplus(&self) {
         let (pools, limits) = (self.pools.borrow(), self.limits.borrow());
-        let idle = |pool: &&Rc<Pool<R>>| pool.idle.borrow().len();
+        let idle = |pool: &&Rc<Pool>| pool.idle.borrow().len();
         let free = limits.shared_turns.available() + pools.values().map(|pool| pool.turn.available()).sum::<usize>();
         if pools.values().map(|pool| idle(&pool)).sum::<usize>() > free
             && let Some(largest) = pools.values().max_by_key(idle)
@@ -313,12 +313,12 @@ impl<R: Runtime> Peers<R> {
         })
     }
 
-    fn pool(&self, to: &Endpoint) -> Rc<Pool<R>> {
+    fn pool(&self, to: &Endpoint) -> Rc<Pool> {
         let new = || Rc::new(Pool { idle: RefCell::default(), turn: Semaphore::new(1), failed: Notify::default() });
         Rc::clone(self.pools.borrow_mut().entry((to.host.clone(), to.port)).or_insert_with(new))
     }
 
-    async fn connection(&self, to: &Endpoint, timeout: Duration) -> Result<Rc<Connection<R>>, PeerError> {
+    async fn connection(&self, to: &Endpoint, timeout: Duration) -> Result<Rc<Connection>, PeerError> {
         let key = (to.host.clone(), to.port);
         let known = || self.open.borrow().get(&key).cloned().filter(|connection| !connection.is_used_up());
         if let Some(open) = known() {
@@ -351,7 +351,7 @@ impl<R: Runtime> Peers<R> {
     ///
     /// # Errors
     /// See [`PeerError`].
-    pub async fn open(&self, to: &Endpoint, timeout: Duration) -> Result<Connection<R>, PeerError> {
+    pub async fn open(&self, to: &Endpoint, timeout: Duration) -> Result<Connection, PeerError> {
         let mut connection = self.connect(to, timeout).await?;
         if self.is_foreign.get() {
             Box::pin(connection.begin_foreign(timeout)).await?;
@@ -359,7 +359,7 @@ impl<R: Runtime> Peers<R> {
         Ok(connection)
     }
 
-    async fn connect(&self, to: &Endpoint, timeout: Duration) -> Result<Connection<R>, PeerError> {
+    async fn connect(&self, to: &Endpoint, timeout: Duration) -> Result<Connection, PeerError> {
         // Another cluster may be far away, and TLS and SASL take six more round trips.
         let rest = if self.is_foreign.get() { timeout.saturating_sub(OPEN_WITHIN) } else { Duration::ZERO };
         let (timeout, accepted) = (timeout.min(OPEN_WITHIN), Cell::new(None));
@@ -395,7 +395,7 @@ impl<R: Runtime> Peers<R> {
         to: &Endpoint,
         addresses: Vec<SocketAddr>,
         accepted: &Cell<Option<SocketAddr>>,
-    ) -> Result<Connection<R>, PeerError> {
+    ) -> Result<Connection, PeerError> {
         let mut failed = None;
         for address in addresses {
             let distrust = |why: String| PeerError::Distrust(format!("{address}: {why}"));
@@ -420,7 +420,7 @@ impl<R: Runtime> Peers<R> {
             .unwrap_or_else(|| PeerError::NoConnection(format!("{to}: the host name does not resolve to an address"))))
     }
 
-    fn forget(&self, to: &Endpoint, connection: &Rc<Connection<R>>) {
+    fn forget(&self, to: &Endpoint, connection: &Rc<Connection>) {
         let key = (to.host.clone(), to.port);
         let mut open = self.open.borrow_mut();
         if open.get(&key).is_some_and(|known| Rc::ptr_eq(known, connection)) {

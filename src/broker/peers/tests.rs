@@ -6,8 +6,8 @@ use super::*;
 use bytes::{Buf, Bytes, BytesMut};
 use coreline_formats::protocol::node_call::{NodeCallRequest, NodeCallResponse};
 use coreline_formats::protocol::replica_fetch::ReplicaFetchRequest;
-use coreline_io::sim::{SimNode, SimOptions, SimRuntime, SimWorld};
-use coreline_io::{Clock, ListenOptions, Listener, Net, Stream, Tasks};
+use coreline_io::sim::{SimNode, SimOptions, SimWorld};
+use coreline_io::{ListenOptions, Socket, Stream};
 use futures_util::future::join_all;
 use rustix::io::Errno;
 use std::collections::VecDeque;
@@ -31,7 +31,7 @@ fn serve_at(node: &SimNode, port: u16) {
     }));
 }
 
-async fn answer(stream: <SimRuntime as Net>::Stream) {
+async fn answer(stream: Socket) {
     let mut buffer = BytesMut::new();
     loop {
         buffer.reserve(1 << 10);

@@ -3,7 +3,7 @@
 use crate::Shard;
 use coreline_cluster::controller::{PartitionImage, TopicImage};
 use coreline_formats::ids::{BrokerId, PartitionId};
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use futures_util::future::{LocalBoxFuture, select};
 use std::pin::pin;
 use std::rc::Rc;
@@ -30,7 +30,7 @@ impl LeaderCore {
 }
 
 /// Runs a task until the node stops.
-pub(super) fn spawn<R: Runtime>(shard: &Rc<Shard<R>>, name: &'static str, task: impl Future<Output = ()> + 'static) {
+pub(super) fn spawn(shard: &Rc<Shard>, name: &'static str, task: impl Future<Output = ()> + 'static) {
     let own = Rc::clone(shard);
     let until_stopped: LocalBoxFuture<'static, ()> = Box::pin(async move {
         select(pin!(task), pin!(own.has_left())).await;
@@ -51,7 +51,7 @@ pub(super) struct FetchSettings {
 }
 
 impl FetchSettings {
-    pub(super) fn of<R: Runtime>(shard: &Shard<R>) -> Self {
+    pub(super) fn of(shard: &Shard) -> Self {
         let setting = |key: &str| i32::try_from(shard.config.integer(key)).unwrap_or(i32::MAX);
         Self {
             wait_ms: setting("replica.fetch.wait.max.ms").min(setting("broker.session.timeout.ms") / 4).max(1),
@@ -62,22 +62,22 @@ impl FetchSettings {
 }
 
 /// Returns the partitions of a topic that this shard owns.
-pub(super) fn own_partitions<'a, R: Runtime>(
-    shard: &Shard<R>,
+pub(super) fn own_partitions<'a>(
+    shard: &Shard,
     topic: &'a TopicImage,
-) -> impl Iterator<Item = (PartitionId, &'a PartitionImage)> + use<'a, R> {
+) -> impl Iterator<Item = (PartitionId, &'a PartitionImage)> + use<'a> {
     let cores = u16::try_from(shard.shards).expect("shards are counted in 16 bits");
     topic.partitions_on(shard.node_id(), shard.id.0, cores)
 }
 
 /// Returns true if a broker's replica is in sync.
-pub(super) fn is_in_sync<R: Runtime>(shard: &Shard<R>, id: PartitionId, broker: BrokerId) -> bool {
+pub(super) fn is_in_sync(shard: &Shard, id: PartitionId, broker: BrokerId) -> bool {
     shard.image().partition(id).is_some_and(|partition| partition.isr.contains(&broker))
 }
 
 /// Returns a function that is true for a partition of which this broker has all records, or that does not exist any
 /// more.
-pub(super) fn is_in_sync_again<R: Runtime>(shard: &Shard<R>) -> impl Fn(&str, i32) -> bool + 'static {
+pub(super) fn is_in_sync_again(shard: &Shard) -> impl Fn(&str, i32) -> bool + 'static {
     let (image, me) = (shard.image(), shard.node_id());
     move |topic: &str, index: i32| {
         image

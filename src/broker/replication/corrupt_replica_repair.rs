@@ -14,7 +14,6 @@ use coreline_cluster::controller::commands::Election;
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome};
 use coreline_cluster::settings::in_sync_settings;
 use coreline_formats::ids::{BrokerId, PartitionId};
-use coreline_io::Runtime;
 use coreline_jobs::{Job, Kind};
 use futures_util::future::select;
 use std::collections::BTreeMap;
@@ -32,12 +31,12 @@ const NEXT_STEP: &str = "start the brokers of the other replicas, free disk spac
 type Refusals = BTreeMap<PartitionId, String>;
 
 /// Replaces the damaged partitions of a shard.
-pub(super) struct Repairs<R: Runtime> {
-    shard: Rc<Shard<R>>,
+pub(super) struct Repairs {
+    shard: Rc<Shard>,
 }
 
-impl<R: Runtime> Repairs<R> {
-    pub(super) fn new(shard: &Rc<Shard<R>>) -> Self {
+impl Repairs {
+    pub(super) fn new(shard: &Rc<Shard>) -> Self {
         Self { shard: Rc::clone(shard) }
     }
 

@@ -5,7 +5,6 @@
 use crate::Shard;
 use coreline_cluster::controller::Command;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
-use coreline_io::Runtime;
 use coreline_io::sync::Notify;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -28,7 +27,7 @@ impl EpochRenewals {
     }
 
     /// Sends the requests to the active controller, until the node stops.
-    pub(super) async fn run<R: Runtime>(self: Rc<Self>, shard: Rc<Shard<R>>) {
+    pub(super) async fn run(self: Rc<Self>, shard: Rc<Shard>) {
         let leader = shard.node_id();
         loop {
             let became_due = self.became_due.notified();

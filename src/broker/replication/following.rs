@@ -26,8 +26,8 @@ use coreline_formats::log::batch;
 use coreline_formats::protocol::replica_fetch::{
     LACKS_PRODUCERS, Position, ReplicaFetchRequest, ReplicaFetchResponse, ReplicaNews, SHUTDOWN_NOTICE,
 };
+use coreline_io::Monotonic;
 use coreline_io::sync::Notify;
-use coreline_io::{Monotonic, Runtime};
 use coreline_jobs::{Job, Kind};
 use coreline_store::{AppendError, LeadingGap};
 use futures_util::future::{OptionFuture, join_all};
@@ -158,11 +158,11 @@ fn pause_after(code: i16) -> Duration {
 }
 
 /// The partitions of this shard that other brokers lead, and the connections to these.
-pub(super) struct Follower<R: Runtime> {
-    shard: Rc<Shard<R>>,
+pub(super) struct Follower {
+    shard: Rc<Shard>,
     settings: FetchSettings,
     throttles: Rc<RefCell<Throttles>>,
-    without_room: Rc<WithoutRoom<R>>,
+    without_room: Rc<WithoutRoom>,
     /// Where the leader of each partition is, and in which epoch.
     followed: RefCell<BTreeMap<PartitionId, (LeaderCore, LeaderEpoch)>>,
     /// The partitions that no connection fetches, because a task aligns their log or finds its end. There is at most one task in a
@@ -184,11 +184,11 @@ pub(super) struct Follower<R: Runtime> {
     is_leaving: Cell<bool>,
 }
 
-impl<R: Runtime> Follower<R> {
+impl Follower {
     pub(super) fn new(
-        shard: &Rc<Shard<R>>,
+        shard: &Rc<Shard>,
         throttles: &Rc<RefCell<Throttles>>,
-        without_room: &Rc<WithoutRoom<R>>,
+        without_room: &Rc<WithoutRoom>,
         truncations: Rc<TruncationGuard>,
         silence_max: Duration,
     ) -> Rc<Self> {
@@ -470,10 +470,10 @@ impl<R: Runtime> Follower<R> {
     fn request<'a>(
         &self,
         fetcher: &Fetcher,
-        connection: &'a Connection<R>,
+        connection: &'a Connection,
         version: i16,
         terms: Terms,
-    ) -> impl Future<Output = Result<ReplicaFetchResponse, End>> + use<'a, R> {
+    ) -> impl Future<Output = Result<ReplicaFetchResponse, End>> + use<'a> {
         let Terms { session, max_wait_ms, max_bytes, lag_bytes_max } = terms;
         let Changes { number, positions, dropped } = fetcher.following.borrow_mut().next_request();
         let position = |(id, end): (PartitionId, LogEnd)| Position {
@@ -508,7 +508,7 @@ impl<R: Runtime> Follower<R> {
         fetcher: &Fetcher,
         response: ReplicaFetchResponse,
         gap: LeadingGap,
-    ) -> Result<impl Future<Output = Vec<Received>> + use<R>, End> {
+    ) -> Result<impl Future<Output = Vec<Received>> + use<>, End> {
         if response.error_code == ErrorCode::NotCoordinator.code() {
             return Err(End::Moved);
         }

@@ -10,22 +10,21 @@ use coreline_cluster::controller::commands::IsrChange;
 use coreline_cluster::controller::{ClusterImage, Command};
 use coreline_cluster::settings::in_sync_settings;
 use coreline_formats::ids::{BrokerId, PartitionId};
-use coreline_io::Runtime;
 use coreline_io::sync::Notify;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// The partitions of other leaders for whose records there was no room here.
-pub(super) struct WithoutRoom<R: Runtime> {
-    shard: Rc<Shard<R>>,
+pub(super) struct WithoutRoom {
+    shard: Rc<Shard>,
     /// Notified when a change of the in-sync replicas may be due.
     isr_due: Rc<Notify>,
     partitions: RefCell<BTreeSet<PartitionId>>,
 }
 
-impl<R: Runtime> WithoutRoom<R> {
-    pub(super) fn new(shard: &Rc<Shard<R>>, isr_due: &Rc<Notify>) -> Rc<Self> {
+impl WithoutRoom {
+    pub(super) fn new(shard: &Rc<Shard>, isr_due: &Rc<Notify>) -> Rc<Self> {
         Rc::new(Self { shard: Rc::clone(shard), isr_due: Rc::clone(isr_due), partitions: RefCell::default() })
     }
 

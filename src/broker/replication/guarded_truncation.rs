@@ -12,7 +12,6 @@ use coreline_config::tiering::is_enabled;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::protocol::replica_fetch::ReplicaNews;
-use coreline_io::Runtime;
 use coreline_io::sync::{Notify, Semaphore};
 use coreline_store::{Diverged, ReadError};
 use std::cell::RefCell;
@@ -33,7 +32,7 @@ const WARN_AGAIN: Duration = Duration::from_secs(60);
 
 /// Fails if this follower has records before `start` that it must keep although its leader has deleted them. The leader of a tiered
 /// partition has only moved them to the object store, which may be a wrong one.
-async fn check_dispensable<R: Runtime>(shard: &Shard<R>, id: PartitionId, start: Offset) -> Result<(), ReadError> {
+async fn check_dispensable(shard: &Shard, id: PartitionId, start: Offset) -> Result<(), ReadError> {
     // The metadata tell it also while a move hides the log.
     let is_tiered =
         shard.controller.look(|image| image.topic_by_id(id.topic).is_some_and(|topic| is_enabled(&topic.configs)));
@@ -53,8 +52,8 @@ async fn check_dispensable<R: Runtime>(shard: &Shard<R>, id: PartitionId, start:
 }
 
 /// Moves the start of a follower's log to that of its leader, if that is allowed. Followers must not call the store for this.
-pub(super) async fn follow_log_start<R: Runtime>(
-    shard: &Shard<R>,
+pub(super) async fn follow_log_start(
+    shard: &Shard,
     id: PartitionId,
     leader_epoch: LeaderEpoch,
     start: Offset,
@@ -81,9 +80,9 @@ impl Default for TruncationGuard {
 impl TruncationGuard {
     /// Removes what the leader does not have according to `news`, if that is allowed. The caller asks the leader again in
     /// any case. Calls `refused` if it is not allowed.
-    pub(super) async fn truncate_if_allowed<R: Runtime>(
+    pub(super) async fn truncate_if_allowed(
         &self,
-        shard: &Shard<R>,
+        shard: &Shard,
         id: PartitionId,
         news: &ReplicaNews,
         refused: impl FnOnce(),
@@ -163,7 +162,7 @@ impl TruncationGuard {
     }
 
     /// Tells the active controller of refused truncations, until the node stops.
-    pub(super) async fn report_refusals<R: Runtime>(self: Rc<Self>, shard: Rc<Shard<R>>) {
+    pub(super) async fn report_refusals(self: Rc<Self>, shard: Rc<Shard>) {
         let (broker, now) = (shard.node_id(), || shard.runtime.now().since_start());
         let mut quiet_until = Duration::ZERO;
         loop {

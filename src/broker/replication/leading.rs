@@ -18,7 +18,6 @@ use coreline_cluster::stalls::{Standing, Thresholds};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::id_map::IdMap;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
-use coreline_io::Runtime;
 use coreline_io::sync::Notify;
 use coreline_store::EndOffsets;
 use follower_watch::FollowerWatch;
@@ -48,10 +47,10 @@ struct Led {
 }
 
 /// The partitions that this shard leads, and that have other replicas.
-pub(super) struct Leader<R: Runtime> {
-    shard: Rc<Shard<R>>,
+pub(super) struct Leader {
+    shard: Rc<Shard>,
     sessions: Rc<Sessions>,
-    without_room: Rc<WithoutRoom<R>>,
+    without_room: Rc<WithoutRoom>,
     /// Notified when a change of the in-sync replicas may be due.
     isr_due: Rc<Notify>,
     led: RefCell<IdMap<Led>>,
@@ -72,11 +71,11 @@ pub(super) struct Leader<R: Runtime> {
     leaving: RefCell<BTreeSet<(BrokerId, i64)>>,
 }
 
-impl<R: Runtime> Leader<R> {
+impl Leader {
     pub(super) fn new(
-        shard: &Rc<Shard<R>>,
+        shard: &Rc<Shard>,
         sessions: &Rc<Sessions>,
-        without_room: &Rc<WithoutRoom<R>>,
+        without_room: &Rc<WithoutRoom>,
         isr_due: &Rc<Notify>,
         thresholds: Thresholds,
         fetch_wait: Duration,

@@ -7,7 +7,6 @@ use coreline_cluster::controller::elections::NO_LEADER;
 use coreline_cluster::controller::log_comparison::{LogReport, NEVER_IN_SYNC, ReportedLog};
 use coreline_cluster::controller::{ClusterImage, Command, PartitionImage};
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId};
-use coreline_io::Runtime;
 use futures_util::future::select;
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -36,12 +35,12 @@ fn awaited_in(partition: &PartitionImage, me: BrokerId) -> Option<LeaderEpoch> {
 }
 
 /// Reports the logs of a shard.
-pub(super) struct LogReporter<R: Runtime> {
-    shard: Rc<Shard<R>>,
+pub(super) struct LogReporter {
+    shard: Rc<Shard>,
 }
 
-impl<R: Runtime> LogReporter<R> {
-    pub(super) fn new(shard: &Rc<Shard<R>>) -> Self {
+impl LogReporter {
+    pub(super) fn new(shard: &Rc<Shard>) -> Self {
         Self { shard: Rc::clone(shard) }
     }
 

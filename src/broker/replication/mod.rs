@@ -53,7 +53,7 @@ use coreline_cluster::stalls::self_check::CoreSample;
 use coreline_cluster::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::protocol::replica_fetch::ReplicaFetchRequest;
-use coreline_io::{Monotonic, Runtime};
+use coreline_io::Monotonic;
 use coreline_store::{CommitHook, DoubtHook, HandOverHook, Offer, OfferHook};
 use corrupt_replica_repair::Repairs;
 use epoch_renewals::EpochRenewals;
@@ -74,13 +74,13 @@ use stuck_reassignments::Reassignments;
 use throttles::Throttles;
 
 /// The replication of one shard. Lives as long as the shard.
-pub(crate) struct Replication<R: Runtime> {
-    shard: Rc<Shard<R>>,
+pub(crate) struct Replication {
+    shard: Rc<Shard>,
     throttles: Rc<RefCell<Throttles>>,
     renewals: Rc<EpochRenewals>,
-    leader: Rc<Leader<R>>,
-    server: Rc<Server<R>>,
-    follower: Rc<Follower<R>>,
+    leader: Rc<Leader>,
+    server: Rc<Server>,
+    follower: Rc<Follower>,
     /// The replicated partitions that this shard neither leads nor follows: they have no leader, or that one is fenced.
     leaderless: RefCell<BTreeSet<PartitionId>>,
     /// The metadata that was applied last.
@@ -90,16 +90,16 @@ pub(crate) struct Replication<R: Runtime> {
     missed_checks: RefCell<MissedChecks>,
 }
 
-impl<R: Runtime> std::fmt::Debug for Replication<R> {
+impl std::fmt::Debug for Replication {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let (led, followed) = (self.leader.partitions().len(), self.follower.partitions().len());
         f.debug_struct("Replication").field("led", &led).field("followed", &followed).finish_non_exhaustive()
     }
 }
 
-impl<R: Runtime> Replication<R> {
+impl Replication {
     /// Starts the replication of a shard. Call this once per shard: it subscribes to events of the store.
-    pub(crate) fn start(shard: &Rc<Shard<R>>) -> Rc<Self> {
+    pub(crate) fn start(shard: &Rc<Shard>) -> Rc<Self> {
         let thresholds = Thresholds::from_millis(shard.config.integer(THRESHOLD_KEY));
         let fetch_wait = Duration::from_millis(FetchSettings::of(shard).wait_ms.unsigned_abs().into());
         // A part gets handles only to parts that exist already, so calls between them cannot form a cycle.
@@ -240,7 +240,7 @@ impl<R: Runtime> Replication<R> {
     }
 
     /// Returns the shard.
-    pub(crate) fn shard(&self) -> &Rc<Shard<R>> {
+    pub(crate) fn shard(&self) -> &Rc<Shard> {
         &self.shard
     }
 

@@ -11,7 +11,6 @@ use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::protocol::replica_fetch::ReplicaNews;
-use coreline_io::Runtime;
 use coreline_store::ReadError;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -39,9 +38,9 @@ impl CheckedLogs {
     }
 
     /// Takes the next step after the leader of `epoch` has told `removed_end`. The caller fetches again in any case.
-    pub(super) async fn check<R: Runtime>(
+    pub(super) async fn check(
         &self,
-        shard: &Shard<R>,
+        shard: &Shard,
         (id, epoch): (PartitionId, LeaderEpoch),
         removed_end: Offset,
         is_in_sync: impl Fn(&str, i32) -> bool + 'static,
@@ -72,7 +71,7 @@ impl CheckedLogs {
 }
 
 /// Leaves the ISR and the ELR, if another replica can lead. That begins a new leader epoch.
-async fn stop_being_a_candidate<R: Runtime>(shard: &Shard<R>, id: PartitionId) -> Result<(), ReadError> {
+async fn stop_being_a_candidate(shard: &Shard, id: PartitionId) -> Result<(), ReadError> {
     let broker = shard.node_id();
     let epoch = shard.image().last_epoch_of(broker).unwrap_or(-1);
     let command = Command::LoseRecords { broker, epoch, partitions: vec![id], log_ends: Vec::new() };
@@ -87,8 +86,8 @@ async fn stop_being_a_candidate<R: Runtime>(shard: &Shard<R>, id: PartitionId) -
 }
 
 /// Adds the leader's removed end to the news of a follower whose log ends before it. Call this after the records were read.
-pub(super) async fn tell_removed_end<R: Runtime>(
-    shard: &Shard<R>,
+pub(super) async fn tell_removed_end(
+    shard: &Shard,
     (id, follower_end): (PartitionId, Offset),
     news: &mut ReplicaNews,
 ) -> Result<(), ReadError> {

@@ -15,7 +15,6 @@ use crate::disks::{Absence, ShardDisks, Trouble};
 use coreline_cluster::controller::commands::Election;
 use coreline_cluster::controller::{Command, Outcome};
 use coreline_formats::ids::PartitionId;
-use coreline_io::Runtime;
 use coreline_pacing::backoff::Backoff;
 use futures_util::future::select;
 use std::collections::BTreeMap;
@@ -33,19 +32,19 @@ const PAUSE_MAX: Duration = Duration::from_secs(64);
 type HandOvers = BTreeMap<u16, (Duration, Duration, Backoff)>;
 
 /// Moves the replication of a shard away from troubled disks.
-pub(super) struct SickDisks<R: Runtime> {
-    shard: Rc<Shard<R>>,
-    leader: Rc<Leader<R>>,
-    follower: Rc<Follower<R>>,
+pub(super) struct SickDisks {
+    shard: Rc<Shard>,
+    leader: Rc<Leader>,
+    follower: Rc<Follower>,
 }
 
-impl<R: Runtime> SickDisks<R> {
-    pub(super) fn new(shard: &Rc<Shard<R>>, leader: &Rc<Leader<R>>, follower: &Rc<Follower<R>>) -> Self {
+impl SickDisks {
+    pub(super) fn new(shard: &Rc<Shard>, leader: &Rc<Leader>, follower: &Rc<Follower>) -> Self {
         Self { shard: Rc::clone(shard), leader: Rc::clone(leader), follower: Rc::clone(follower) }
     }
 
     /// Follows a partition into another store, until the node stops.
-    pub(super) async fn follow_routes(self, disks: Rc<ShardDisks<R>>) {
+    pub(super) async fn follow_routes(self, disks: Rc<ShardDisks>) {
         loop {
             let changed = disks.changed.notified();
             for id in disks.take_rerouted() {
@@ -62,7 +61,7 @@ impl<R: Runtime> SickDisks<R> {
     }
 
     /// Reacts to troubled disks until the node stops.
-    pub(super) async fn leave_sick_disks(self, disks: Rc<ShardDisks<R>>) {
+    pub(super) async fn leave_sick_disks(self, disks: Rc<ShardDisks>) {
         let (mut hand_overs, mut settled_at) = (HandOvers::new(), None);
         loop {
             let changed = disks.changed.notified();
@@ -81,7 +80,7 @@ impl<R: Runtime> SickDisks<R> {
         }
     }
 
-    async fn hand_over_leaderships(&self, disks: &ShardDisks<R>, hand_overs: &mut HandOvers) {
+    async fn hand_over_leaderships(&self, disks: &ShardDisks, hand_overs: &mut HandOvers) {
         let now = self.shard.runtime.now().since_start();
         let is_alive = |trouble: &Trouble| *trouble > Trouble::Hung;
         let troubled: Vec<_> =
@@ -113,7 +112,7 @@ impl<R: Runtime> SickDisks<R> {
         }
     }
 
-    async fn demote_hung(&self, disks: &ShardDisks<R>) {
+    async fn demote_hung(&self, disks: &ShardDisks) {
         let (image, broker, mut in_sync) = (self.shard.image(), self.shard.node_id(), Vec::new());
         for id in disks.hung() {
             let isr = image.partition(id).map(|partition| &partition.isr);
@@ -127,7 +126,7 @@ impl<R: Runtime> SickDisks<R> {
     }
 
     /// Returns false if something must be tried again although the metadata does not change.
-    async fn leave_offline(&self, disks: &Rc<ShardDisks<R>>) -> bool {
+    async fn leave_offline(&self, disks: &Rc<ShardDisks>) -> bool {
         let (image, broker) = (self.shard.image(), self.shard.node_id());
         let (mut leaving, mut lost) = (Vec::new(), Vec::new());
         for (id, absence) in disks.offline() {

@@ -16,7 +16,7 @@ use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, Partitio
 use coreline_formats::protocol::replica_fetch::{
     LACKS_PRODUCERS, LIGHT, ONLY_LIGHT, Position as ToldPosition, ReplicaFetchRequest, ReplicaNews, SHUTDOWN_NOTICE,
 };
-use coreline_io::{Monotonic, Runtime};
+use coreline_io::Monotonic;
 use coreline_pacing::fair_share::load_meter::LIGHT_REQUEST_BYTES;
 use coreline_store::{Isolation, ReadRequest, ReadResult};
 use futures_util::future::{Either, select};
@@ -50,19 +50,19 @@ struct Limits {
 }
 
 /// Answers the requests of followers.
-pub(super) struct Server<R: Runtime> {
-    shard: Rc<Shard<R>>,
+pub(super) struct Server {
+    shard: Rc<Shard>,
     settings: FetchSettings,
     sessions: Rc<Sessions>,
-    leader: Rc<Leader<R>>,
+    leader: Rc<Leader>,
     throttles: Rc<RefCell<Throttles>>,
 }
 
-impl<R: Runtime> Server<R> {
+impl Server {
     pub(super) fn new(
-        shard: &Rc<Shard<R>>,
+        shard: &Rc<Shard>,
         sessions: &Rc<Sessions>,
-        leader: &Rc<Leader<R>>,
+        leader: &Rc<Leader>,
         throttles: &Rc<RefCell<Throttles>>,
     ) -> Rc<Self> {
         Rc::new(Self {

@@ -7,7 +7,6 @@ use coreline_cluster::replication::session::FetchSession;
 use coreline_cluster::stalls::followers::Acknowledgements;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::protocol::replica_fetch::ReplicaFetchRequest;
-use coreline_io::Runtime;
 use coreline_io::sync::Notify;
 use std::cell::{Cell, Ref, RefCell};
 use std::collections::BTreeMap;
@@ -85,9 +84,9 @@ impl Sessions {
 
     /// Notes that a request of `peer` has arrived, and ends the wait of the one before. Returns its connection, if it has one.
     /// `streams` applies to a new session.
-    pub(super) fn arrived<R: Runtime>(
+    pub(super) fn arrived(
         &self,
-        shard: &Shard<R>,
+        shard: &Shard,
         request: &ReplicaFetchRequest,
         streams: bool,
         peer: SocketAddr,

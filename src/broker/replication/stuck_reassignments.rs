@@ -11,7 +11,6 @@ use coreline_cluster::controller::balancing::move_rules::Wait;
 use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_cluster::replication::leading::Leading;
 use coreline_formats::ids::{BrokerId, PartitionId};
-use coreline_io::Runtime;
 use coreline_jobs::{Job, Jobs, Kind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -80,13 +79,13 @@ fn explain(image: &ClusterImage, settings: ElectionSettings, broker: BrokerId, l
 }
 
 /// Watches the reassignments that a shard leads.
-pub(super) struct Reassignments<R: Runtime> {
-    shard: Rc<Shard<R>>,
-    leader: Rc<Leader<R>>,
+pub(super) struct Reassignments {
+    shard: Rc<Shard>,
+    leader: Rc<Leader>,
 }
 
-impl<R: Runtime> Reassignments<R> {
-    pub(super) fn new(shard: &Rc<Shard<R>>, leader: &Rc<Leader<R>>) -> Self {
+impl Reassignments {
+    pub(super) fn new(shard: &Rc<Shard>, leader: &Rc<Leader>) -> Self {
         Self { shard: Rc::clone(shard), leader: Rc::clone(leader) }
     }
 

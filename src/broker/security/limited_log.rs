@@ -31,7 +31,7 @@ impl LimitedLog {
     }
 
     /// Logs why a client was refused, or counts it.
-    pub(super) fn log<R: Runtime>(&self, runtime: &R, peer: SocketAddr, why: &str) {
+    pub(super) fn log(&self, runtime: &Runtime, peer: SocketAddr, why: &str) {
         if let Some(rest) = self.note(runtime.now(), peer, why) {
             let (this, clock) = (self.clone(), runtime.clone());
             drop(runtime.spawn(TaskGroup::Background, "limited log", async move {

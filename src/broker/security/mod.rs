@@ -42,7 +42,7 @@ pub mod tls;
 pub(crate) mod transport;
 
 use coreline_config::ListenerId;
-use coreline_io::{Clock, IoResult, Monotonic, Runtime};
+use coreline_io::{IoResult, Monotonic, Runtime, Socket};
 use coreline_security::authorizer::AuthorizerRules;
 use coreline_security::quota::{QuotaKey, Quotas};
 use coreline_security::quota_throttling::QuotaWindows;
@@ -229,12 +229,12 @@ impl ServerSecurity {
     ///
     /// # Errors
     /// As [`TlsServer::accept`]. The connection is closed.
-    pub async fn accept<R: Runtime>(
+    pub async fn accept(
         &self,
-        runtime: &R,
-        stream: R::Stream,
+        runtime: &Runtime,
+        stream: Socket,
         listener: ListenerId,
-    ) -> IoResult<(Transport<R::Stream>, Identity)> {
+    ) -> IoResult<(Transport<Socket>, Identity)> {
         let loaded = self.loaded.get().and_then(|loaded| Some((loaded, loaded.tls.get(listener.0)?.as_ref()?)));
         let (loaded, tls) = loaded.ok_or_else(|| tls::refused("no certificate was loaded for this listener"))?;
         let (stream, principal) = tls.accept(runtime, &loaded.helpers, stream).await?;
@@ -262,13 +262,7 @@ impl ServerSecurity {
 
     /// Begins to count what a request uses of its client's quotas. `quotas` are the newest ones on this shard, and
     /// `known` belongs to the connection.
-    pub fn usage(
-        &self,
-        clock: &impl Clock,
-        quotas: &Arc<Quotas>,
-        known: &KnownQuotas,
-        received: Received<'_>,
-    ) -> Usage {
+    pub fn usage(&self, clock: &Runtime, quotas: &Arc<Quotas>, known: &KnownQuotas, received: Received<'_>) -> Usage {
         Usage::begin(clock, (&self.ledger, quotas), known, received)
     }
 
@@ -284,7 +278,7 @@ impl ServerSecurity {
     }
 
     /// Logs why the connection of a client was closed that had authenticated, or need not.
-    pub(crate) fn log_closed<R: Runtime>(&self, runtime: &R, peer: SocketAddr, why: &str) {
+    pub(crate) fn log_closed(&self, runtime: &Runtime, peer: SocketAddr, why: &str) {
         self.closed.log(runtime, peer, why);
     }
 

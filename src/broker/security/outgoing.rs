@@ -6,7 +6,7 @@ use super::shared_authentication_state::random;
 use super::tls::TlsClient;
 use super::transport::Transport;
 use coreline_io::sync::Semaphore;
-use coreline_io::{IoError, Monotonic, Runtime, Stream, TaskGroup};
+use coreline_io::{IoError, Monotonic, Runtime, Socket, Stream, TaskGroup};
 use coreline_security::client_login::ClientExchange;
 use coreline_security::settings::{ClientSecurity, TlsSettings};
 use coreline_security::tls_errors::{self, is_about_certificate};
@@ -104,12 +104,7 @@ impl Outgoing {
     ///
     /// # Errors
     /// Says why the two nodes do not trust each other.
-    pub async fn secure<R: Runtime>(
-        &self,
-        runtime: &R,
-        stream: R::Stream,
-        host: &str,
-    ) -> Result<Secured<R::Stream>, String> {
+    pub async fn secure(&self, runtime: &Runtime, stream: Socket, host: &str) -> Result<Secured<Socket>, String> {
         if self.settings == ClientSecurity::default() {
             return Ok(Secured { stream: Transport::Plain(stream), lifetime: None });
         }
@@ -121,12 +116,7 @@ impl Outgoing {
         secured
     }
 
-    async fn try_to_secure<R: Runtime>(
-        &self,
-        runtime: &R,
-        stream: R::Stream,
-        host: &str,
-    ) -> Result<Secured<R::Stream>, String> {
+    async fn try_to_secure(&self, runtime: &Runtime, stream: Socket, host: &str) -> Result<Secured<Socket>, String> {
         let stream = match &self.settings.tls {
             None => Transport::Plain(stream),
             Some(settings) => {
@@ -147,9 +137,9 @@ impl Outgoing {
 
     /// Begins to log in at the node on `host`. Returns the first token, too. An access token that is good is used while
     /// another one is fetched. If the caller does not wait for what another server issues, the next login finds it.
-    async fn begin<R: Runtime>(
+    async fn begin(
         &self,
-        runtime: &R,
+        runtime: &Runtime,
         login: &Arc<OwnLogin>,
         host: &str,
     ) -> Result<(ClientExchange, Vec<u8>), String> {

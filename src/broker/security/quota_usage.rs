@@ -12,7 +12,7 @@
 
 use super::quota_ledger::{Ledger, Owner};
 use coreline_formats::protocol::{Api, ApiKey, Request, ResponseFrame, throttle_time};
-use coreline_io::{Clock, Monotonic};
+use coreline_io::{Monotonic, Runtime};
 use coreline_security::acl_binding::Operation;
 use coreline_security::quota::{ClientLimit, QuotaKey, Quotas};
 use coreline_security::time_quota::{TimeAccount, TimeQuota, on_core};
@@ -235,7 +235,7 @@ impl Counted {
 impl Usage {
     /// Begins to count a request. Without quotas this costs one look.
     pub(super) fn begin(
-        clock: &impl Clock,
+        clock: &Runtime,
         (ledger, quotas): (&Arc<Ledger>, &Arc<Quotas>),
         known: &KnownQuotas,
         received: Received<'_>,
@@ -330,7 +330,7 @@ impl Usage {
     }
 
     /// Runs a part of the request, and measures how long it holds the core if that is limited.
-    pub async fn measure<F: Future>(&self, clock: &impl Clock, work: Pin<&mut F>) -> F::Output {
+    pub async fn measure<F: Future>(&self, clock: &Runtime, work: Pin<&mut F>) -> F::Output {
         match self.0.as_ref().filter(|counted| counted.known.limits_time()) {
             None => work.await,
             Some(counted) => {
@@ -341,14 +341,14 @@ impl Usage {
     }
 
     /// Counts the time that was measured. The client waits if that is too much.
-    pub fn count_time(&self, clock: &impl Clock) {
+    pub fn count_time(&self, clock: &Runtime) {
         if let Some((counted, nanos)) = self.measured() {
             counted.spend(QuotaKey::RequestPercentage, clock.now(), nanos);
         }
     }
 
     /// Counts the time that was measured since the client was told how long it must wait.
-    pub fn count_late_time(&self, clock: &impl Clock) {
+    pub fn count_late_time(&self, clock: &Runtime) {
         if let Some((counted, nanos)) = self.measured()
             && let Some(owner) = counted.known.owners.get(&QuotaKey::RequestPercentage)
         {
@@ -381,6 +381,7 @@ impl Usage {
 mod tests {
     use super::*;
     use coreline_formats::protocol::frame::RequestHeader;
+    use coreline_io::sim::{SimOptions, SimWorld};
     use coreline_security::SecurityProtocol;
     use coreline_security::authorizer::AuthorizerRules;
     use coreline_security::quota::{EntityPart, QuotaEntity, QuotaLimit};
@@ -389,21 +390,16 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// A clock that a test sets.
-    #[derive(Default)]
-    struct TestClock(Cell<Monotonic>);
+    /// A simulated clock, which stands still until a test lets time pass.
+    struct TestClock {
+        world: SimWorld,
+        runtime: Runtime,
+    }
 
-    impl Clock for TestClock {
-        fn now(&self) -> Monotonic {
-            self.0.get()
-        }
-
-        fn wall_ms(&self) -> i64 {
-            0
-        }
-
-        fn sleep(&self, _duration: Duration) -> impl Future<Output = ()> + 'static {
-            std::future::ready(())
+    impl Default for TestClock {
+        fn default() -> Self {
+            let world = SimWorld::new(0, SimOptions { timer_slack: Duration::ZERO, ..SimOptions::default() });
+            Self { runtime: world.node("a").runtime(), world }
         }
     }
 
@@ -428,7 +424,7 @@ mod tests {
             let limited = |rules| Rights::new(rules, &Arc::default(), identity, &Arc::from("/10.0.0.1"));
             let rights = &self.authorizer.as_ref().map_or_else(Rights::unlimited, limited);
             let received = Received { identity, rights, request: &request, bytes, core_nanos: 0 };
-            Usage::begin(&self.clock, (&self.ledger, quotas), &self.known, received)
+            Usage::begin(&self.clock.runtime, (&self.ledger, quotas), &self.known, received)
         }
     }
 
@@ -494,7 +490,7 @@ mod tests {
     fn records_wait_until_there_is_room() {
         let connection = Connection::default();
         let quotas = quotas("app", &[(QuotaKey::ConsumerByteRate, 1000.0)]);
-        let now = connection.clock.now();
+        let now = connection.clock.runtime.now();
         let fetch = || connection.begin(&quotas, (ApiKey::Fetch, 12), 100);
         assert_eq!(fetch().fetch_bytes_max(), 10_000);
         let usage = fetch();
@@ -556,7 +552,7 @@ mod tests {
         for (key, version) in known {
             for (version, is_refused) in [(version - 1, false), (version, true)] {
                 let connection = Connection::default();
-                let now = connection.clock.now();
+                let now = connection.clock.runtime.now();
                 // The bucket holds eleven.
                 assert!(connection.begin(&quotas, (key, version), 0).may_change(12, now));
                 let usage = connection.begin(&quotas, (key, version), 0);
@@ -574,8 +570,8 @@ mod tests {
         assert!(!connection.known.limit_time());
         let handle = |seconds: u32| {
             let usage = connection.begin(&quotas, (ApiKey::Metadata, 12), 100);
-            let clock = &connection.clock;
-            let work = async { clock.0.set(clock.now().plus(seconds * SECOND)) };
+            let TestClock { world, runtime: clock } = &connection.clock;
+            let work = async { world.run_for(seconds * SECOND) };
             usage.measure(clock, pin!(work)).now_or_never().expect("the work does not wait");
             usage.count_time(clock);
             usage.wait()
@@ -589,8 +585,8 @@ mod tests {
     fn the_time_on_other_cores_counts() {
         let connection = Connection::default();
         let quotas = quotas("app", &[(QuotaKey::RequestPercentage, 50.0)]);
-        let clock = &connection.clock;
-        let work = |seconds: u32| async move { clock.0.set(clock.now().plus(seconds * SECOND)) };
+        let TestClock { world, runtime: clock } = &connection.clock;
+        let work = |seconds: u32| async move { world.run_for(seconds * SECOND) };
         let usage = connection.begin(&quotas, (ApiKey::Fetch, 12), 100);
         let asked = usage.measure(clock, pin!(async { TimeQuota::of_request() })).now_or_never();
         let quota = asked.expect("the work does not wait");

@@ -247,7 +247,7 @@ impl Gate {
     }
 
     /// Returns how long the client may still take for its first login; `None` once it has authenticated.
-    pub(crate) fn time_left<R: Runtime>(&self, runtime: &R) -> Option<Duration> {
+    pub(crate) fn time_left(&self, runtime: &Runtime) -> Option<Duration> {
         if self.login.borrow().proved().is_some() {
             return None;
         }
@@ -286,9 +286,9 @@ impl Gate {
 
     /// Answers a message. `client` is who the client is so far. A client that is refused waits for
     /// `connection.failed.authentication.delay.ms`; nothing else is held meanwhile.
-    pub(crate) async fn answer<R: Runtime>(
+    pub(crate) async fn answer(
         &self,
-        runtime: &R,
+        runtime: &Runtime,
         message: Message<'_>,
         client: &Identity,
         image: SecurityImage,
@@ -301,13 +301,7 @@ impl Gate {
         answer
     }
 
-    async fn reply<R: Runtime>(
-        &self,
-        runtime: &R,
-        message: Message<'_>,
-        client: &Identity,
-        image: SecurityImage,
-    ) -> Answer {
+    async fn reply(&self, runtime: &Runtime, message: Message<'_>, client: &Identity, image: SecurityImage) -> Answer {
         match message {
             Message::BareToken(token) => self.take_bare(runtime, token, client, image).await,
             Message::Request(request, Turn::Login, body) => {
@@ -331,14 +325,14 @@ impl Gate {
     }
 
     /// Logs why the connection of a client that has not authenticated was closed.
-    pub(crate) fn log_failure<R: Runtime>(&self, runtime: &R, peer: SocketAddr, why: &str) {
+    pub(crate) fn log_failure(&self, runtime: &Runtime, peer: SocketAddr, why: &str) {
         self.logins.failures.log(runtime, peer, why);
     }
 
     /// Answers a SaslHandshake or SaslAuthenticate.
-    async fn take<R: Runtime>(
+    async fn take(
         &self,
-        runtime: &R,
+        runtime: &Runtime,
         request: &Request,
         body: Bytes,
         client: &Identity,
@@ -372,7 +366,7 @@ impl Gate {
         })
     }
 
-    fn handshake<R: Runtime>(&self, runtime: &R, request: &Request, asked: &SaslHandshakeRequest) -> Answer {
+    fn handshake(&self, runtime: &Runtime, request: &Request, asked: &SaslHandshakeRequest) -> Answer {
         let mut login = self.login.borrow_mut();
         if login.expected() == Expected::Requests {
             self.again_at.set(Some(runtime.now()));
@@ -391,13 +385,7 @@ impl Gate {
 
     /// Answers a token without a header: the answer has none either, and there is none for a client that has not
     /// authenticated.
-    async fn take_bare<R: Runtime>(
-        &self,
-        runtime: &R,
-        token: Bytes,
-        client: &Identity,
-        image: SecurityImage,
-    ) -> Answer {
+    async fn take_bare(&self, runtime: &Runtime, token: Bytes, client: &Identity, image: SecurityImage) -> Answer {
         match self.step(runtime, token, client, image).await {
             // As in Kafka, whose clients expect nothing after their last token of GSSAPI.
             Ok(Progress { client: client @ Some((_, LoggedIn { mechanism: Mechanism::Gssapi, .. })), .. }) => {
@@ -414,9 +402,9 @@ impl Gate {
     }
 
     /// Takes a token. Returns the server's, and who the client is if that was the last one.
-    async fn step<R: Runtime>(
+    async fn step(
         &self,
-        runtime: &R,
+        runtime: &Runtime,
         token: Bytes,
         client: &Identity,
         image: SecurityImage,
@@ -453,9 +441,9 @@ impl Gate {
     ///
     /// # Errors
     /// The client must not learn the result.
-    async fn slow_down<R: Runtime>(
+    async fn slow_down(
         &self,
-        runtime: &R,
+        runtime: &Runtime,
         step: &Result<Step, Refusal>,
         before: Option<&Principal>,
         guess: Option<Guess>,
@@ -480,9 +468,9 @@ impl Gate {
 
     /// Lets the login take a token, on a helper thread: passwords are hashed, signatures checked and files read for it.
     /// `client` is who has authenticated before.
-    async fn take_token<R: Runtime>(
+    async fn take_token(
         &self,
-        runtime: &R,
+        runtime: &Runtime,
         token: Bytes,
         users: Users,
         client: &Arc<Principal>,
@@ -512,7 +500,7 @@ impl Gate {
     /// # Errors
     /// The keys are not available. The connection is then closed without a response: clients give up after
     /// SASL_AUTHENTICATION_FAILED, but retry or try another broker after a disconnect.
-    async fn keys_for<R: Runtime>(&self, runtime: &R, message: &[u8]) -> Result<Option<Arc<KeySet>>, Refusal> {
+    async fn keys_for(&self, runtime: &Runtime, message: &[u8]) -> Result<Option<Arc<KeySet>>, Refusal> {
         let token = self.login.borrow().access_token(message);
         let Some((issuer, token)) = self.issuer.as_ref().zip(token) else { return Ok(None) };
         let keys = issuer.for_token(token, |wait| runtime.sleep(wait)).await;

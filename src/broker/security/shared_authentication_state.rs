@@ -59,7 +59,7 @@ impl Remembered {
 }
 
 /// Returns random bytes.
-pub(super) fn random<const LEN: usize>(runtime: &impl Runtime) -> [u8; LEN] {
+pub(super) fn random<const LEN: usize>(runtime: &Runtime) -> [u8; LEN] {
     let mut bytes = [0; LEN];
     for chunk in bytes.chunks_mut(8) {
         chunk.copy_from_slice(&runtime.next_u64().to_ne_bytes()[..chunk.len()]);
@@ -80,7 +80,7 @@ impl Logins {
     }
 
     /// Returns the secret with which credentials are made up while the metadata have no user, and no secret for this.
-    pub(super) fn secret<R: Runtime>(&self, runtime: &R) -> &Secret {
+    pub(super) fn secret(&self, runtime: &Runtime) -> &Secret {
         self.secret.get_or_init(|| Secret::new(random::<32>(runtime)))
     }
 

@@ -41,7 +41,7 @@ pub use stream::TlsStream;
 
 use super::limited_log::LimitedLog;
 use certificate_files::CertificateFiles;
-use coreline_io::{IoError, IoResult, Monotonic, Runtime, Stream};
+use coreline_io::{IoError, IoResult, Monotonic, Runtime, Socket, Stream};
 use coreline_security::Principal;
 use coreline_security::distinguished_name::subject;
 use coreline_security::principal_mapping::PrincipalMapping;
@@ -122,12 +122,12 @@ impl TlsServer {
     ///
     /// # Errors
     /// The handshake has failed or takes too long. The kind is `PermissionDenied` unless the client has hung up.
-    pub(crate) async fn accept<R: Runtime>(
+    pub(crate) async fn accept(
         &self,
-        runtime: &R,
+        runtime: &Runtime,
         helpers: &Blocking,
-        stream: R::Stream,
-    ) -> IoResult<(TlsStream<R::Stream>, Option<Principal>)> {
+        stream: Socket,
+    ) -> IoResult<(TlsStream<Socket>, Option<Principal>)> {
         let peer = stream.peer_addr();
         let log_and_refuse = |why: String| {
             self.failures.log(runtime, peer, &why);
@@ -226,13 +226,13 @@ impl TlsClient {
     ///
     /// # Errors
     /// The handshake has failed, or the certificate is not for that host.
-    pub async fn connect<R: Runtime>(
+    pub async fn connect(
         &self,
-        runtime: &R,
+        runtime: &Runtime,
         helpers: &Blocking,
-        stream: R::Stream,
+        stream: Socket,
         host: &str,
-    ) -> IoResult<TlsStream<R::Stream>> {
+    ) -> IoResult<TlsStream<Socket>> {
         let name = match ServerName::try_from(host.to_owned()) {
             Ok(name) => name,
             // The name is needed for nothing else.

@@ -19,8 +19,8 @@ const FSYNC_FILE_BYTES: u64 = WRITE.bytes as u64;
 const WRITE_FILE_BYTES_MAX: u64 = 256 << 20;
 const FREE_BYTES_MIN: u64 = 64 << 20;
 
-pub(super) async fn measure<R: Runtime>(
-    runtime: &R,
+pub(super) async fn measure(
+    runtime: &Runtime,
     step: Step,
     directory: &Path,
     duration: Duration,
@@ -38,7 +38,7 @@ pub(super) async fn measure<R: Runtime>(
     measured.and_then(|measurement| closed.map(|()| measurement))
 }
 
-async fn open_unlinked<R: Runtime>(runtime: &R, path: &Path) -> IoResult<R::File> {
+async fn open_unlinked(runtime: &Runtime, path: &Path) -> IoResult<File> {
     let file = runtime.open(path, OpenOptions { create: true, ..OpenOptions::default() }).await?;
     match runtime.remove_file(path).await {
         Err(error) if error.kind != IoErrorKind::NotFound => Err(error),
@@ -46,7 +46,7 @@ async fn open_unlinked<R: Runtime>(runtime: &R, path: &Path) -> IoResult<R::File
     }
 }
 
-async fn fsync_latency<R: Runtime>(runtime: &R, file: &R::File, duration: Duration) -> Result<Measurement, String> {
+async fn fsync_latency(runtime: &Runtime, file: &File, duration: Duration) -> Result<Measurement, String> {
     let write = async |offset, data| file.write_and_sync(offset, from_ref(&data)).await.map_err(|e| e.to_string());
     write(0, WRITE.data(runtime.next_u64())).await?;
     let block = FSYNC.data(runtime.next_u64());
@@ -54,9 +54,9 @@ async fn fsync_latency<R: Runtime>(runtime: &R, file: &R::File, duration: Durati
     FSYNC.repeat(runtime, duration, async |number| write(offset(number), block.clone()).await).await
 }
 
-async fn throughput<R: Runtime>(
-    runtime: &R,
-    file: &R::File,
+async fn throughput(
+    runtime: &Runtime,
+    file: &File,
     file_bytes: u64,
     duration: Duration,
 ) -> Result<Measurement, String> {
@@ -73,7 +73,6 @@ async fn throughput<R: Runtime>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_io::Disk as _;
     use coreline_io::sim::{SimNode, SimOptions, SimWorld};
 
     #[test]

@@ -28,7 +28,7 @@ pub fn directories(config: &BrokerConfig) -> Vec<PathBuf> {
 }
 
 /// Removes the empty file that a crash at the very beginning of a test leaves.
-pub(crate) async fn remove_leftovers<R: Runtime>(runtime: R, directories: Vec<PathBuf>) {
+pub(crate) async fn remove_leftovers(runtime: Runtime, directories: Vec<PathBuf>) {
     for directory in directories {
         // There is almost never such a file.
         let _ = runtime.remove_file(&directory.join(disk::FILE_NAME)).await;
@@ -52,9 +52,9 @@ impl Drop for Running<'_> {
 
 impl SelfTests {
     /// Measures for `duration`, and gives up [`GRACE_MS`] later.
-    pub(crate) async fn measure<R: Runtime>(
+    pub(crate) async fn measure(
         &self,
-        shard: &Shard<R>,
+        shard: &Shard,
         step: Step,
         target: i32,
         duration: Duration,
@@ -72,12 +72,7 @@ impl SelfTests {
     }
 }
 
-async fn measure<R: Runtime>(
-    shard: &Shard<R>,
-    step: Step,
-    target: i32,
-    duration: Duration,
-) -> Result<Measurement, CommandError> {
+async fn measure(shard: &Shard, step: Step, target: i32, duration: Duration) -> Result<Measurement, CommandError> {
     if matches!(step, Step::RoundTrip | Step::Send) {
         return network::measure(shard, step, BrokerId(target), duration).await;
     }

@@ -6,7 +6,6 @@ use crate::Shard;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::self_test::{Measurement, SelfTestRequest, Step};
-use coreline_io::Runtime;
 use std::time::Duration;
 
 const ROUND_TRIP: Workload = Workload { bytes: 0, concurrency: 1 };
@@ -14,8 +13,8 @@ const ROUND_TRIP: Workload = Workload { bytes: 0, concurrency: 1 };
 const SEND: Workload = Workload { bytes: 512 << 10, concurrency: 8 };
 const RESPONSE_WITHIN: Duration = Duration::from_secs(8);
 
-pub(super) async fn measure<R: Runtime>(
-    shard: &Shard<R>,
+pub(super) async fn measure(
+    shard: &Shard,
     step: Step,
     peer: BrokerId,
     duration: Duration,

@@ -35,9 +35,9 @@ impl Workload {
     }
 
     /// Calls `operation` with the numbers from 0 on: at least once, and until `duration` has passed or it fails.
-    pub(super) async fn repeat<R: Runtime>(
+    pub(super) async fn repeat(
         self,
-        runtime: &R,
+        runtime: &Runtime,
         duration: Duration,
         operation: impl AsyncFn(u64) -> Result<(), String>,
     ) -> Result<Measurement, String> {
@@ -66,7 +66,6 @@ impl Workload {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_io::Clock as _;
     use coreline_io::sim::{SimOptions, SimWorld};
 
     #[test]

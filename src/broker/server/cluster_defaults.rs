@@ -40,7 +40,7 @@ const RETRY: Duration = Duration::from_millis(250);
 const LATER: Duration = Duration::from_secs(1);
 
 /// Takes over what the broker has got when it joined.
-pub(super) async fn recall<R: Runtime>(rt: &R, config: &BrokerConfig) -> Result<(), ServerError> {
+pub(super) async fn recall(rt: &Runtime, config: &BrokerConfig) -> Result<(), ServerError> {
     let read = async |name: &str| match rt.read_file(&config.data_dir.join(name)).await {
         Err(error) if error.kind == IoErrorKind::NotFound => Ok(None),
         file => file.map(Some).map_err(|error| data_dir_error(config, &error)),
@@ -60,7 +60,7 @@ pub(super) async fn recall<R: Runtime>(rt: &R, config: &BrokerConfig) -> Result<
 }
 
 /// The copy comes last, because a copy without the file refuses the startup.
-async fn save<R: Runtime>(rt: &R, config: &BrokerConfig, text: &str) -> IoResult<()> {
+async fn save(rt: &Runtime, config: &BrokerConfig, text: &str) -> IoResult<()> {
     rt.write_file_atomic(&config.data_dir.join(FILE), text.as_bytes()).await?;
     rt.write_file_atomic(&config.data_dir.join(COPY), text.as_bytes()).await
 }
@@ -87,10 +87,10 @@ fn log_inherited<'a>(config: &BrokerConfig, keys: impl Iterator<Item = &'a Strin
 
 /// See the [module](self). Asks nobody if the broker has served before. Returns true if it must start before any other broker has
 /// responded, and [adopt later](adopt_later), or if the last process has not finished that.
-pub(super) async fn adopt<R: Runtime>(
-    rt: &R,
+pub(super) async fn adopt(
+    rt: &Runtime,
     node: &Node,
-    controller: &Controller<R>,
+    controller: &Controller,
     handle: &ControllerHandle,
 ) -> Result<bool, ServerError> {
     let (config, me) = (&node.config, BrokerId(node.config.node_id));
@@ -142,7 +142,7 @@ pub(super) async fn adopt<R: Runtime>(
 }
 
 /// Logs and saves what the broker has just taken over.
-async fn keep<R: Runtime>(rt: &R, config: &BrokerConfig, taken: &BTreeMap<String, String>) -> IoResult<()> {
+async fn keep(rt: &Runtime, config: &BrokerConfig, taken: &BTreeMap<String, String>) -> IoResult<()> {
     if taken.is_empty() {
         return Ok(());
     }
@@ -153,7 +153,7 @@ async fn keep<R: Runtime>(rt: &R, config: &BrokerConfig, taken: &BTreeMap<String
 
 /// Takes over the defaults of the other brokers as they return, until all have told theirs. It refuses nothing, because the broker
 /// serves by now; `coreline status` names what still differs.
-pub(super) async fn adopt_later<R: Runtime>(rt: &R, node: &Node, handle: &ControllerHandle) {
+pub(super) async fn adopt_later(rt: &Runtime, node: &Node, handle: &ControllerHandle) {
     let (config, me) = (&node.config, BrokerId(node.config.node_id));
     let mut told = BTreeSet::from([me]);
     while handle.image().brokers.keys().any(|id| !told.contains(id)) {
@@ -183,8 +183,8 @@ pub(super) fn check_protections(config: &BrokerConfig, image: &ClusterImage) -> 
 }
 
 /// Refuses a broker whose file would make a protected topic lose records sooner than at its last startup, and notes what it has now.
-pub(super) async fn check_retention<R: Runtime>(
-    rt: &R,
+pub(super) async fn check_retention(
+    rt: &Runtime,
     config: &BrokerConfig,
     image: &ClusterImage,
 ) -> Result<(), ServerError> {
@@ -199,7 +199,7 @@ pub(super) async fn check_retention<R: Runtime>(
     Ok(())
 }
 
-async fn note_retention<R: Runtime>(rt: &R, config: &BrokerConfig) {
+async fn note_retention(rt: &Runtime, config: &BrokerConfig) {
     let note = protections::retention_note(config);
     // A broker must start on a full disk, so that space can be freed.
     if let Err(error) = rt.write_file_atomic(&config.data_dir.join(RETENTION_FILE), note.as_bytes()).await {
@@ -209,7 +209,7 @@ async fn note_retention<R: Runtime>(rt: &R, config: &BrokerConfig) {
 
 /// Shuts down a broker that lacks the authorizer when its cluster gets the first ACL, and returns the refusal that its next startup
 /// meets. CreateAcls and mirrors refuse that ACL, but cannot ask a broker that is starting or silent.
-pub(super) async fn stop_at_first_acl<R: Runtime>(shard: &Shard<R>) -> Result<(), ServerError> {
+pub(super) async fn stop_at_first_acl(shard: &Shard) -> Result<(), ServerError> {
     if shard.config.explicit(AUTHORIZER_KEY).is_some() {
         return Ok(());
     }
@@ -221,7 +221,7 @@ pub(super) async fn stop_at_first_acl<R: Runtime>(shard: &Shard<R>) -> Result<()
 }
 
 /// Refuses a broker that would stop the backups that only the files of the others enable.
-pub(super) async fn check_backups<R: Runtime>(rt: &R, node: &Node, image: &ClusterImage) -> Result<(), ServerError> {
+pub(super) async fn check_backups(rt: &Runtime, node: &Node, image: &ClusterImage) -> Result<(), ServerError> {
     let (config, dynamic) = (&node.config, dynamic_values(image, BrokerId(node.config.node_id)));
     if config.quorum.is_alone() || !shared_defaults::may_stop_backups(config, dynamic) {
         return Ok(());
@@ -231,8 +231,8 @@ pub(super) async fn check_backups<R: Runtime>(rt: &R, node: &Node, image: &Clust
 }
 
 /// Checks a dedicated controller once it has current metadata. It must vote before, or there might never be any.
-pub(super) async fn check_controller<R: Runtime>(
-    rt: &R,
+pub(super) async fn check_controller(
+    rt: &Runtime,
     config: &BrokerConfig,
     handle: &ControllerHandle,
 ) -> Result<(), ServerError> {
@@ -252,7 +252,7 @@ fn must_wait(image: &ClusterImage, me: BrokerId) -> bool {
 }
 
 /// Returns metadata with all that was committed before the call, or what to wait for.
-async fn newest_image<R: Runtime>(rt: &R, handle: &ControllerHandle) -> Result<Arc<ClusterImage>, String> {
+async fn newest_image(rt: &Runtime, handle: &ControllerHandle) -> Result<Arc<ClusterImage>, String> {
     let quorum = handle.call_quorum_within(rt, QuorumCall::Describe, LEADER_WITHIN).await;
     let committed = quorum.map_err(|error| error.message)?.committed;
     let received = async {
@@ -265,11 +265,7 @@ async fn newest_image<R: Runtime>(rt: &R, handle: &ControllerHandle) -> Result<A
 }
 
 /// Asks the active brokers, or all if none is active. Returns the defaults of those that respond, and why the others do not.
-async fn ask_brokers<R: Runtime>(
-    rt: &R,
-    node: &Node,
-    image: &ClusterImage,
-) -> (BTreeMap<i32, BrokerDefaults>, Vec<String>) {
+async fn ask_brokers(rt: &Runtime, node: &Node, image: &ClusterImage) -> (BTreeMap<i32, BrokerDefaults>, Vec<String>) {
     let config = &node.config;
     let mut brokers: Vec<_> = image.brokers.iter().filter(|(id, _)| id.0 != config.node_id).collect();
     if brokers.iter().any(|(id, _)| image.is_active(**id)) {

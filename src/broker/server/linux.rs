@@ -3,7 +3,6 @@
 use super::{Node, ServerError, run_shard};
 use crate::cores::messages::BrokerMesh;
 use crate::metrics::busy_cores;
-use coreline_io::linux::LinuxRuntime;
 use coreline_shards::activity::{Activity, CpuClock};
 use coreline_shards::threads::{self, ShardsError, ShardsOptions};
 use coreline_shards::{ShardContext, Topology};
@@ -14,9 +13,6 @@ use std::time::Duration;
 
 /// Runs one shard per selected core until the node shuts down.
 ///
-/// Code that is generic over its runtime is compiled in the crate that names the runtime. That is this function, so the
-/// request path gets this crate's optimisation level, and compiles in parallel with the command line.
-///
 /// # Errors
 /// A thread or its executor cannot start, or a shard has failed.
 #[inline(never)]
@@ -26,7 +22,7 @@ pub fn run(options: ShardsOptions, mut node: Node) -> Result<(), ShardsError<Ser
     node.numa_nodes_of_disks = node.config.log_dirs().iter().map(|dir| topology.numa_node_of_directory(dir)).collect();
     let numa_nodes: BTreeSet<u32> = node.numa_nodes.iter().flatten().copied().collect();
     tracing::info!(?cores, ?numa_nodes, "starting the shards");
-    threads::run(options, move |ctx: ShardContext<LinuxRuntime, BrokerMesh>| {
+    threads::run(options, move |ctx: ShardContext<BrokerMesh>| {
         Activity::own().set_cpu_clock(own_cpu_clock());
         busy_cores::register(ctx.shard, Activity::own());
         run_shard(ctx, node.clone())

@@ -26,17 +26,17 @@ pub(super) struct Start {
 
 /// Routes the messages of other shards. Until the shard is open, only `Start` and `Serve` are handled, and connections are
 /// queued.
-pub(super) struct MeshRouter<R: Runtime> {
-    runtime: R,
-    handlers: OnceCell<Rc<Handlers<R>>>,
+pub(super) struct MeshRouter {
+    runtime: Runtime,
+    handlers: OnceCell<Rc<Handlers>>,
     start: RefCell<Option<OneshotSender<Start>>>,
     serve: RefCell<Option<OneshotSender<()>>>,
     pub(super) arrivals: Rc<Arrivals>,
 }
 
-impl<R: Runtime> MeshRouter<R> {
+impl MeshRouter {
     /// Creates the router of a shard. Also returns what receives the requests `Start` and `Serve`.
-    pub(super) fn new(runtime: R) -> (Rc<Self>, OneshotReceiver<Start>, OneshotReceiver<()>) {
+    pub(super) fn new(runtime: Runtime) -> (Rc<Self>, OneshotReceiver<Start>, OneshotReceiver<()>) {
         let (start, started) = oneshot();
         let (serve, served) = oneshot();
         let router = Rc::new(Self {
@@ -50,14 +50,14 @@ impl<R: Runtime> MeshRouter<R> {
     }
 
     /// Creates the handlers of a shard. From now on, they get its messages.
-    pub(super) fn open(&self, shard: &Rc<Shard<R>>) -> Rc<Handlers<R>> {
+    pub(super) fn open(&self, shard: &Rc<Shard>) -> Rc<Handlers> {
         let handlers = Handlers::new(shard.clone());
         assert!(self.handlers.set(handlers.clone()).is_ok(), "a shard opens once");
         handlers
     }
 }
 
-impl<R: Runtime> MeshHandler<BrokerMesh> for MeshRouter<R> {
+impl MeshHandler<BrokerMesh> for MeshRouter {
     fn on_request(&self, _from: ShardId, request: Request, reply: ReplyTo<BrokerMesh>) {
         match (request, self.handlers.get()) {
             (Request::Start { image, ports }, _) => {
@@ -215,7 +215,7 @@ impl<R: Runtime> MeshHandler<BrokerMesh> for MeshRouter<R> {
 }
 
 /// Applies a new image to the log, then publishes it to the handlers.
-pub(super) async fn apply<R: Runtime>(shard: &Rc<Shard<R>>, image: Arc<ClusterImage>) {
+pub(super) async fn apply(shard: &Rc<Shard>, image: Arc<ClusterImage>) {
     let old = shard.image();
     if Arc::ptr_eq(&old, &image) {
         // Settings in the file of this node have changed.

@@ -160,7 +160,7 @@ impl Node {
     }
 
     /// Returns the same with the clock of a shard.
-    pub(super) fn recorder<R: Runtime>(&self, runtime: &R) -> Option<Recorder> {
+    pub(super) fn recorder(&self, runtime: &Runtime) -> Option<Recorder> {
         let clock = runtime.clone();
         self.audit_log().map(|log| Recorder::new(log, move || clock.wall_ms()))
     }

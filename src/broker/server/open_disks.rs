@@ -14,10 +14,10 @@ use coreline_shards::ShardContext;
 use std::sync::Arc;
 
 /// Finds the disks before the broker registers, so that it never joins the cluster with settings that it refuses.
-pub(super) async fn probe<R: Runtime>(
-    rt: &R,
+pub(super) async fn probe(
+    rt: &Runtime,
     node: &Node,
-    controller: &Controller<R>,
+    controller: &Controller,
 ) -> Result<Option<Arc<Disks>>, ServerError> {
     let found = disks::probe(rt, &node.config, &controller.directory().properties(), node.fatal.clone()).await?;
     if let Some(found) = &found {
@@ -27,10 +27,10 @@ pub(super) async fn probe<R: Runtime>(
 }
 
 /// Finds the replicas on the disks, and gives these to the shards. `image` must contain this process's registration.
-pub(super) async fn locate<R: Runtime>(
-    ctx: &ShardContext<R, BrokerMesh>,
+pub(super) async fn locate(
+    ctx: &ShardContext<BrokerMesh>,
     node: &Node,
-    (controller, image): (&Controller<R>, &ClusterImage),
+    (controller, image): (&Controller, &ClusterImage),
     found: Arc<Disks>,
 ) -> Result<(), ServerError> {
     let (config, me) = (&node.config, BrokerId(node.config.node_id));

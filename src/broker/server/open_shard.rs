@@ -24,8 +24,8 @@ use coreline_cluster::settings::cluster_values;
 use coreline_cluster::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_config::ListenerId;
 use coreline_formats::ids::{BrokerId, PartitionId};
+use coreline_io::TaskGroup;
 use coreline_io::sync::Semaphore;
-use coreline_io::{Runtime, TaskGroup};
 use coreline_jobs::Jobs;
 use coreline_shards::ShardContext;
 use coreline_store::{FatalReason, LogStore, StoreError, StoreOptions};
@@ -41,7 +41,7 @@ const JOURNAL_FILES: usize = 4;
 const RESERVE_BYTES: u64 = 1 << 20;
 
 /// Returns the settings of a shard's log.
-pub(super) fn store_options<R: Runtime>(ctx: &ShardContext<R, BrokerMesh>, node: &Node) -> StoreOptions {
+pub(super) fn store_options(ctx: &ShardContext<BrokerMesh>, node: &Node) -> StoreOptions {
     let config = &node.config;
     let fatal = node.fatal.clone();
     let on_fatal = Rc::new(move |reason: FatalReason, message: String| fatal(reason.into(), &message));
@@ -72,12 +72,12 @@ pub(super) fn store_options<R: Runtime>(ctx: &ShardContext<R, BrokerMesh>, node:
     options
 }
 
-async fn open_stores<R: Runtime>(
-    ctx: &ShardContext<R, BrokerMesh>,
+async fn open_stores(
+    ctx: &ShardContext<BrokerMesh>,
     node: &Node,
     image: &ClusterImage,
     jobs: &Jobs,
-) -> Result<Rc<Stores<R>>, StoreError> {
+) -> Result<Rc<Stores>, StoreError> {
     let options = StoreOptions { jobs: jobs.clone(), ..store_options(ctx, node) };
     let Some(disks) = node.disks.get() else {
         return LogStore::open(ctx.runtime.clone(), options).await.map(Stores::one);
@@ -94,12 +94,12 @@ async fn open_stores<R: Runtime>(
 }
 
 /// Opens the log of a shard with the newest metadata. `ports` are those of the node's listeners.
-pub(super) async fn open<R: Runtime>(
-    ctx: &ShardContext<R, BrokerMesh>,
+pub(super) async fn open(
+    ctx: &ShardContext<BrokerMesh>,
     node: &Node,
     controller: ControllerHandle,
     ports: &[u16],
-) -> Result<Rc<Shard<R>>, ServerError> {
+) -> Result<Rc<Shard>, ServerError> {
     let cores = CoreBrokers::from_config(&node.config, ctx.shards)
         .map_err(|message| ServerError::new(ExitReason::Configuration, message))?;
     node.config.check_backups().map_err(|message| ServerError::new(ExitReason::Configuration, message))?;

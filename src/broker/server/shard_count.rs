@@ -12,7 +12,6 @@ use coreline_cluster::settings::topic_config;
 use coreline_config::BrokerConfig;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, PartitionId};
-use coreline_io::Runtime;
 use coreline_shards::ShardContext;
 use coreline_store::{LogStore, PartitionSpec, StartupReads, StoreOptions};
 use std::sync::Arc;
@@ -24,8 +23,8 @@ const PLACE_AGAIN: Duration = Duration::from_millis(500);
 /// Places every partition on a shard again if the number of shards has changed. Empties the journals of the old shards
 /// first, because other shards may own their partitions afterwards. `epoch` is that of this process's registration.
 /// Returns false if the node was asked to stop meanwhile.
-pub(super) async fn apply_shard_count<R: Runtime>(
-    ctx: &ShardContext<R, BrokerMesh>,
+pub(super) async fn apply_shard_count(
+    ctx: &ShardContext<BrokerMesh>,
     node: &Node,
     handle: &ControllerHandle,
     epoch: Option<i64>,
@@ -77,11 +76,7 @@ pub(super) async fn apply_shard_count<R: Runtime>(
 /// Waits for the metadata with the new number of shards, which may come after the answer of another node. With older
 /// metadata, the shards would open their logs without some of the partitions. Returns false if the node was asked to
 /// stop meanwhile.
-pub(super) async fn knows_shard_count<R: Runtime>(
-    ctx: &ShardContext<R, BrokerMesh>,
-    node: &Node,
-    handle: &ControllerHandle,
-) -> bool {
+pub(super) async fn knows_shard_count(ctx: &ShardContext<BrokerMesh>, node: &Node, handle: &ControllerHandle) -> bool {
     let id = BrokerId(node.config.node_id);
     let is_known = async {
         while usize::from(handle.image().shards_of(id)) != ctx.shards {
@@ -99,6 +94,6 @@ pub(super) fn spec_of(config: &BrokerConfig, image: &ClusterImage, id: Partition
 }
 
 /// The stores that open after a drain have the same numbers, and would not share their reads any more.
-pub(super) fn drain_options<R: Runtime>(ctx: &ShardContext<R, BrokerMesh>, node: &Node) -> StoreOptions {
+pub(super) fn drain_options(ctx: &ShardContext<BrokerMesh>, node: &Node) -> StoreOptions {
     StoreOptions { startup_reads: StartupReads::default(), ..store_options(ctx, node) }
 }

@@ -3,7 +3,6 @@
 use super::*;
 use crate::fatal::FatalHandler;
 use crate::http_link::http_link;
-use coreline_io::Disk;
 use coreline_io::IoErrorKind;
 use coreline_io::sim::{DiskOp, SimNode, SimOptions, SimWorld};
 use coreline_monitoring::metrics::Format;

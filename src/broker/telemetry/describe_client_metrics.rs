@@ -6,12 +6,11 @@ use crate::net::RequestContext;
 use coreline_formats::protocol::describe_client_metrics::{
     DescribeClientMetricsRequest, DescribeClientMetricsResponse,
 };
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 
-pub(crate) async fn handle<R: Runtime>(
-    telemetry: &Telemetry<R>,
+pub(crate) async fn handle(
+    telemetry: &Telemetry,
     context: &RequestContext,
     request: DescribeClientMetricsRequest,
 ) -> DescribeClientMetricsResponse {

@@ -6,7 +6,7 @@ use crate::security::provider_request::{client_for, in_words, request_to};
 use crate::shard::Shard;
 use coreline_config::BrokerConfig;
 use coreline_http::{BlockingClient, Via};
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use coreline_monitoring::telemetry::{PUSH_BYTES_MAX, Sender, decompressed, otlp};
 use coreline_security::settings::TlsSettings;
 use kafka_protocol::messages::PushTelemetryRequest;
@@ -42,7 +42,7 @@ pub(super) struct Forwarder {
 
 impl Forwarder {
     /// Starts the thread, if the settings name an endpoint.
-    pub(super) fn start<R: Runtime>(shard: &Rc<Shard<R>>) -> Option<Self> {
+    pub(super) fn start(shard: &Rc<Shard>) -> Option<Self> {
         let url =
             shard.config.explicit("coreline.telemetry.otlp.endpoint").map(str::trim).filter(|url| !url.is_empty())?;
         let (queue, pushes) = flume::bounded(QUEUED_MAX);

@@ -3,11 +3,10 @@
 use super::{Telemetry, sender};
 use crate::cores::messages::{TelemetryCall, TelemetryReply};
 use crate::net::RequestContext;
-use coreline_io::Runtime;
 use kafka_protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
 
-pub(crate) async fn handle<R: Runtime>(
-    telemetry: &Telemetry<R>,
+pub(crate) async fn handle(
+    telemetry: &Telemetry,
     context: &RequestContext,
     request: GetTelemetrySubscriptionsRequest,
 ) -> GetTelemetrySubscriptionsResponse {

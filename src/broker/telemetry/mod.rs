@@ -10,7 +10,6 @@ use crate::cores::messages::{TelemetryCall, TelemetryReply};
 use crate::net::RequestContext;
 use crate::shard::Shard;
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Runtime;
 use coreline_monitoring::metrics::{Family, Samples, Value};
 use coreline_monitoring::telemetry::{Collector, Sender};
 use coreline_shards::ShardId;
@@ -27,16 +26,16 @@ pub(crate) fn sender(context: &RequestContext) -> Sender {
 
 /// The access of one shard to the collector.
 #[derive(Debug)]
-pub(crate) struct Telemetry<R: Runtime> {
-    shard: Rc<Shard<R>>,
+pub(crate) struct Telemetry {
+    shard: Rc<Shard>,
     owner: ShardId,
     collector: RefCell<Collector>,
     /// Present on the owner if `coreline.telemetry.otlp.endpoint` is set.
     forwarder: Option<Forwarder>,
 }
 
-impl<R: Runtime> Telemetry<R> {
-    pub(crate) fn new(shard: &Rc<Shard<R>>) -> Self {
+impl Telemetry {
+    pub(crate) fn new(shard: &Rc<Shard>) -> Self {
         let owner = ShardId::last(shard.shards);
         let collector = RefCell::new(Collector::new(shard.config.integer("telemetry.max.bytes") as usize));
         let forwarder = if shard.id == owner { Forwarder::start(shard) } else { None };

@@ -4,12 +4,11 @@ use super::{Telemetry, sender};
 use crate::cores::messages::TelemetryCall;
 use crate::net::RequestContext;
 use bytes::Bytes;
-use coreline_io::Runtime;
 use coreline_monitoring::telemetry::PUSH_BYTES_MAX;
 use kafka_protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
 
-pub(crate) async fn handle<R: Runtime>(
-    telemetry: &Telemetry<R>,
+pub(crate) async fn handle(
+    telemetry: &Telemetry,
     context: &RequestContext,
     mut request: PushTelemetryRequest,
 ) -> PushTelemetryResponse {

@@ -8,7 +8,6 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::schemas::local_logs;
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_formats::log::synthetic_batches::{ENDED, end_markers};
-use coreline_io::Clock;
 use coreline_store::{AppendError, MirroredBatches};
 use futures_util::stream::{self, StreamExt};
 use std::rc::Rc;

@@ -23,7 +23,6 @@ use coreline_config::tiering;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::pattern::Pattern;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, flag};
-use coreline_io::Clock;
 use coreline_security::Secret;
 use coreline_security::authorizer::Rights;
 use futures_util::future::join;

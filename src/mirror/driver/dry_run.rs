@@ -21,7 +21,7 @@ use coreline_formats::log::batch::{self, BatchError};
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::codec::text;
-use coreline_io::{Clock, Monotonic};
+use coreline_io::Monotonic;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeUserScramCredentialsRequest, FetchRequest, TopicName};
 use std::collections::{BTreeMap, BTreeSet};

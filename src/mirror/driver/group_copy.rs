@@ -14,7 +14,6 @@ use coreline_cluster::controller::image::TopicImage;
 use coreline_cluster::controller::mirrors::TopicState;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::mirror::partition_state;
-use coreline_io::Clock;
 use coreline_security::acl_binding::ResourceKind;
 use std::collections::BTreeSet;
 use std::rc::Rc;

@@ -22,7 +22,6 @@ use coreline_coordinators::groups::copied_offsets::Changes;
 use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, partition_state};
 use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
-use coreline_io::Clock;
 use coreline_jobs::Kind;
 use coreline_security::acl_binding::ResourceKind;
 use futures_util::future::try_join_all;

@@ -15,7 +15,7 @@ use coreline_cluster::controller::mirrors::{Link, LinkState, TopicState};
 use coreline_formats::ids::{PartitionId, TopicId};
 use coreline_formats::protocol::mirror::{Progress, partition_state};
 use coreline_io::sync::Notify;
-use coreline_io::{Clock, Monotonic, TaskGroup, Tasks};
+use coreline_io::{Monotonic, TaskGroup};
 use futures_util::future::{LocalBoxFuture, select};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};

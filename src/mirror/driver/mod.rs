@@ -71,7 +71,7 @@ pub use messages::{MirrorCall, MirrorReply};
 use crate::host::MirrorHost;
 use crate::metrics::MirrorReport;
 use coreline_cluster::controller::mirrors::LinkState;
-use coreline_io::{Clock, TaskGroup, Tasks};
+use coreline_io::TaskGroup;
 use coreline_jobs::{Job, Kind};
 use coreline_shards::ShardId;
 use fetch_memory::FetchMemory;

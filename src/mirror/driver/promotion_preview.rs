@@ -25,7 +25,6 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::consumer_protocol::assigned_partitions;
 use coreline_formats::protocol::mirror::{AlterMirrorRequest, flag};
-use coreline_io::Clock;
 use coreline_security::quota::EntityPart;
 use futures_util::stream::{self, StreamExt};
 use kafka_protocol::messages::describe_producers_request::TopicRequest;

@@ -17,7 +17,6 @@ use coreline_cluster::controller::mirrors::TopicState;
 use coreline_cluster::controller::mirrors::applications::FOLLOWS_AGAIN;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, Appended, DescribeMirrorResponse};
-use coreline_io::Clock;
 use std::rc::Rc;
 use std::time::Duration;
 

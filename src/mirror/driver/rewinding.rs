@@ -10,7 +10,6 @@ use coreline_cluster::controller::commands::{MirrorCommand, RewindStep};
 use coreline_cluster::controller::mirrors::SetAside;
 use coreline_cluster::settings::topic_config;
 use coreline_formats::ids::Offset;
-use coreline_io::Clock;
 use coreline_store::ReadError;
 use futures_util::stream::{self, StreamExt};
 use std::rc::Rc;

@@ -12,7 +12,6 @@ use coreline_cluster::controller::commands::MirrorCommand;
 use coreline_cluster::controller::mirrors::schemas::{local_logs, own_log};
 use coreline_formats::ids::LeaderEpoch;
 use coreline_formats::log::schema_ids::{SubjectMove, TOPIC, is_registry_topic};
-use coreline_io::Clock;
 use futures_util::future::{Either, select};
 use std::pin::pin;
 use std::rc::Rc;

@@ -14,7 +14,6 @@ use crate::topic_selection::CREATED_AGAIN;
 use coreline_cluster::controller::commands::MirrorCommand;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Clock;
 use coreline_pacing::backoff::Backoff;
 use futures_util::future::{Either, select};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};

@@ -5,7 +5,7 @@ use super::mirror_on_shard::Running;
 use super::partition::{Duty, Partition};
 use crate::host::MirrorHost;
 use coreline_cluster::controller::mirrors::TopicState;
-use coreline_io::{Clock, Monotonic, Tasks};
+use coreline_io::Monotonic;
 use coreline_jobs::{Job, Kind};
 use std::rc::Rc;
 use std::time::Duration;

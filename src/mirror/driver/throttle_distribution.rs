@@ -10,7 +10,6 @@ use crate::host::MirrorHost;
 use coreline_cluster::controller::mirrors::LinkState;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest};
-use coreline_io::Clock;
 use coreline_shards::ShardId;
 use futures_util::future::join_all;
 use std::rc::Rc;

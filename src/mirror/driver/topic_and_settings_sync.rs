@@ -20,7 +20,6 @@ use coreline_cluster::settings::cluster_values;
 use coreline_cluster::singleton_tasks::runner;
 use coreline_formats::log::local_schema_logs::is_local_log;
 use coreline_formats::log::schema_ids::{TOPIC, is_registry_topic};
-use coreline_io::Clock;
 use coreline_jobs::{Job, Kind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

@@ -9,7 +9,7 @@ use crate::session::SessionKey;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::share::{AcknowledgeType, Acknowledgement};
-use coreline_io::{Clock, within};
+use coreline_io::within;
 use std::rc::Rc;
 use std::time::Duration;
 

@@ -13,7 +13,7 @@ use crate::session::SessionKey;
 use bytes::Bytes;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_io::{Clock, Monotonic, Tasks};
+use coreline_io::Monotonic;
 use coreline_shards::ShardId;
 use coreline_store::{Isolation, OffsetQuery, ReadRequest};
 use futures_util::FutureExt;

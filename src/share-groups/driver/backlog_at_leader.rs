@@ -11,7 +11,7 @@ use crate::snapshot::Snapshot;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_formats::protocol::share::call::{Position, ShareCallRequest, ShareCallResponse};
-use coreline_io::{Clock, Tasks, within};
+use coreline_io::within;
 use coreline_shards::ShardId;
 use coreline_store::{Isolation, OffsetQuery};
 use futures_util::future::join_all;

@@ -19,7 +19,7 @@ use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
 use coreline_formats::protocol::share::call::{END_OFFSETS, Position, ShareCallRequest};
 use coreline_io::sync::Notify;
-use coreline_io::{Clock, Monotonic, TaskGroup, Tasks, within};
+use coreline_io::{Monotonic, TaskGroup, within};
 use futures_util::future::join_all;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};

@@ -23,7 +23,6 @@ use coreline_config::share_keys::{DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_ENABLE, D
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::Offset;
 use coreline_formats::protocol::share::call::{APPEND, ShareCallRequest};
-use coreline_io::{Clock, Tasks};
 use coreline_jobs::{Job, Kind};
 use coreline_store::{Isolation, ReadError, ReadRequest};
 use std::rc::Rc;

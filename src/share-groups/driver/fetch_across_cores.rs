@@ -13,7 +13,7 @@ use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::share::Acknowledgement;
 use coreline_io::sync::Notify;
-use coreline_io::{Clock, within};
+use coreline_io::within;
 use coreline_shards::ShardId;
 use futures_util::FutureExt;
 use futures_util::future::{Either, select};

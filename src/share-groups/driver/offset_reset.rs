@@ -4,7 +4,6 @@ use super::Shares;
 use crate::host::ShareHost;
 use coreline_config::share_keys::OffsetReset;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
-use coreline_io::Clock;
 use coreline_store::{Isolation, OffsetQuery, ReadError};
 
 impl<H: ShareHost> Shares<H> {

@@ -15,7 +15,7 @@ use crate::session::SessionKey;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::share::redrive::{Letter, Position, RedriveRequest, Verdict};
-use coreline_io::{Clock, within};
+use coreline_io::within;
 use coreline_shards::ShardId;
 use coreline_store::{Isolation, ReadRequest};
 use std::collections::{BTreeMap, BTreeSet};

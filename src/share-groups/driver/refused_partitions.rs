@@ -10,7 +10,6 @@ use coreline_config::share_keys::OffsetReset;
 use coreline_formats::error_code::CommandError;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_formats::protocol::share::call::{CLAIM, ShareCallRequest, WRITE};
-use coreline_io::{Clock, Tasks};
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::rc::Rc;

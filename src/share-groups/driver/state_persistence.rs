@@ -11,7 +11,6 @@ use crate::snapshot::Snapshot;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::protocol::share::call::{CLAIM, ShareCallRequest, ShareCallResponse, WRITE};
-use coreline_io::{Clock, Tasks};
 use coreline_pacing::backoff::Backoff;
 use coreline_store::{EpochEnd, ReadError};
 use futures_util::future::select;

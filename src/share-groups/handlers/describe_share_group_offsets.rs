@@ -12,10 +12,8 @@ use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::Request;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::share::offsets::{WITH_LAG, wants_backlog, with_age_ms};
-use coreline_io::{Clock, Tasks};
-use coreline_security::Resource;
-use coreline_security::Rights;
 use coreline_security::acl_binding::Operation;
+use coreline_security::{Resource, Rights};
 use kafka_protocol::messages::describe_share_group_offsets_request::{
     DescribeShareGroupOffsetsRequestGroup as WantedGroup, DescribeShareGroupOffsetsRequestTopic as WantedTopic,
 };

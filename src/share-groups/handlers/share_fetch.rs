@@ -10,7 +10,6 @@ use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::ResponseFrame;
 use coreline_formats::protocol::share::{FetchLimits, PartitionResponse, ShareRequest, ShareResponse};
-use coreline_io::{Clock, Entropy};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use futures_util::future::join;

@@ -13,8 +13,8 @@ use bytes::BytesMut;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId, ProducerEpoch, ProducerId};
 use coreline_formats::log::transaction_verification::{TxnProducer, VerificationGuard};
+use coreline_io::Monotonic;
 use coreline_io::sync::{Gathering, oneshot};
-use coreline_io::{Monotonic, Runtime};
 use std::cell::Cell;
 use std::pin::pin;
 use std::rc::{Rc, Weak};
@@ -68,13 +68,13 @@ impl Append {
     }
 }
 
-impl<R: Runtime> PartitionLog<'_, R> {
+impl PartitionLog<'_> {
     /// Appends records. They enter the log in the order of calls, usually in the call itself, before the future is polled. They
     /// enter it later, in the same order, while the partition loads, or while a helper thread works on this batch or an earlier
     /// one. The future resolves when the `acks` of the append are met.
     ///
     /// After `KAFKA_STORAGE_ERROR` from one of several disks that hangs, the records may be in the log.
-    pub fn append(self, append: Append) -> impl Future<Output = Committed> + use<R> {
+    pub fn append(self, append: Append) -> impl Future<Output = Committed> + use<> {
         let Append { payload, origin, mut until_committed, patience } = append;
         let mut in_store = Weak::new();
         let begun = self.accepting().map(|(store, alarm)| {
@@ -146,7 +146,7 @@ impl<R: Runtime> PartitionLog<'_, R> {
     }
 }
 
-impl<R: Runtime> LogStore<R> {
+impl LogStore {
     /// Returns the way to the schema registry of the node.
     pub fn schemas(&self) -> coreline_formats::log::schema_ids::KnownSchemas {
         self.options.schemas.clone()
@@ -193,7 +193,7 @@ impl<R: Runtime> LogStore<R> {
         self: &Rc<Self>,
         markers: Vec<TxnMarker>,
         now_ms: i64,
-    ) -> impl Future<Output = Vec<Result<Offset, AppendError>>> + use<R> {
+    ) -> impl Future<Output = Vec<Result<Offset, AppendError>>> + use<> {
         self.appender.write_txn_markers(markers, now_ms)
     }
 

@@ -2,10 +2,9 @@
 
 use super::log::PartitionLog;
 use coreline_formats::log::leader_epochs::LeaderEpochs;
-use coreline_io::Runtime;
 use std::rc::Rc;
 
-impl<R: Runtime> PartitionLog<'_, R> {
+impl PartitionLog<'_> {
     /// Returns a token during whose life no compaction of the log begins; the same one while it lives. Returns `None` if the
     /// log is not compacted.
     #[must_use]

@@ -6,11 +6,11 @@ use crate::LogStore;
 use crate::types::{CleanerOptions, CompactionState, DoubtHook, EndOffsets, ReadError};
 use coreline_formats::ids::Offset;
 use coreline_formats::protocol::compact_topic::JournalErasure;
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use std::rc::Rc;
 use std::time::Duration;
 
-impl<R: Runtime> PartitionLog<'_, R> {
+impl PartitionLog<'_> {
     /// Answers DeleteRecords: moves the log start offset to `to` (`-1`: the high watermark). The new start is durable
     /// when the future resolves. Returns the log start offset, which is larger than `to` if it was before.
     ///
@@ -52,7 +52,7 @@ impl<R: Runtime> PartitionLog<'_, R> {
     }
 }
 
-impl<R: Runtime> LogStore<R> {
+impl LogStore {
     /// Pauses the retention of partitions whose leadership is in doubt. Their settings may be outdated, and the other replicas
     /// would take over their log start if they led again. Only the first call has an effect.
     pub fn pause_retention_in_doubt(&self, hook: DoubtHook) {

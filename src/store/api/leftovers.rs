@@ -12,13 +12,13 @@ use coreline_formats::log::journal::salvage::LogEnd;
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_formats::log::partition_metadata;
 use coreline_formats::log::segment::{FileKind, file_name, parse_file_name};
-use coreline_io::{File, IoErrorKind, IoResult, OpenOptions, Runtime};
+use coreline_io::{IoErrorKind, IoResult, OpenOptions};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
-impl<R: Runtime> LogStore<R> {
+impl LogStore {
     /// Returns how the names of a partition's directories begin. Only one store of a disk deals with them.
     fn leftover_names(&self, id: PartitionId, topic: &str) -> impl Iterator<Item = Arc<str>> {
         [topic.into(), partition_metadata::encode_id(id.topic).into()]

@@ -4,20 +4,19 @@ use super::disk_failure_alarm::{Alarm, Patience};
 use crate::LogStore;
 use crate::types::ReadError;
 use coreline_formats::ids::PartitionId;
-use coreline_io::Runtime;
 use std::pin::pin;
 use std::rc::Rc;
 
 /// The store of a partition, and the alarm of its disk if that is one of several.
-pub type Routed<'a, R> = (&'a Rc<LogStore<R>>, Option<&'a Rc<Alarm>>);
+pub type Routed<'a> = (&'a Rc<LogStore>, Option<&'a Rc<Alarm>>);
 
 /// Knows which of the stores of a shard with several disks has each partition.
-pub trait Routes<R: Runtime> {
+pub trait Routes {
     /// Returns the store of a partition, unless its disk is offline.
-    fn store_of(&self, id: PartitionId) -> Option<Routed<'_, R>>;
+    fn store_of(&self, id: PartitionId) -> Option<Routed<'_>>;
 
     /// As [`Self::store_of`], for appends: at the end of a move between disks, they change stores first.
-    fn store_for_appends(&self, id: PartitionId) -> Option<Routed<'_, R>>;
+    fn store_for_appends(&self, id: PartitionId) -> Option<Routed<'_>>;
 
     /// Returns the error for a partition without a store.
     fn refusal(&self, id: PartitionId) -> ReadError;
@@ -31,56 +30,42 @@ pub trait Routes<R: Runtime> {
 ///
 /// Methods with `local` in their names know nothing of the records that only the object store has: for them, a tiered log
 /// starts with its local part. A client that was told that start would skip records.
-pub struct PartitionLog<'a, R: Runtime> {
+#[derive(Clone, Copy)]
+pub struct PartitionLog<'a> {
     pub(super) id: PartitionId,
-    place: Place<'a, R>,
+    place: Place<'a>,
 }
 
-enum Place<'a, R: Runtime> {
-    Store(&'a Rc<LogStore<R>>),
-    Routed(&'a dyn Routes<R>),
+#[derive(Clone, Copy)]
+enum Place<'a> {
+    Store(&'a Rc<LogStore>),
+    Routed(&'a dyn Routes),
 }
 
-// Derived implementations would require `R: Copy`.
-impl<R: Runtime> Copy for Place<'_, R> {}
-impl<R: Runtime> Copy for PartitionLog<'_, R> {}
-
-impl<R: Runtime> Clone for Place<'_, R> {
-    fn clone(&self) -> Self {
-        *self
-    }
-}
-
-impl<R: Runtime> Clone for PartitionLog<'_, R> {
-    fn clone(&self) -> Self {
-        *self
-    }
-}
-
-impl<R: Runtime> std::fmt::Debug for PartitionLog<'_, R> {
+impl std::fmt::Debug for PartitionLog<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("PartitionLog").field(&self.id).finish()
     }
 }
 
-impl<R: Runtime> LogStore<R> {
+impl LogStore {
     /// Returns the log of a partition in this store.
     #[inline]
-    pub const fn log(self: &Rc<Self>, id: PartitionId) -> PartitionLog<'_, R> {
+    pub const fn log(self: &Rc<Self>, id: PartitionId) -> PartitionLog<'_> {
         PartitionLog { id, place: Place::Store(self) }
     }
 }
 
-impl<'a, R: Runtime> PartitionLog<'a, R> {
+impl<'a> PartitionLog<'a> {
     /// Returns the log of a partition in whichever store `routes` has it.
     #[inline]
-    pub const fn routed(routes: &'a dyn Routes<R>, id: PartitionId) -> Self {
+    pub const fn routed(routes: &'a dyn Routes, id: PartitionId) -> Self {
         Self { id, place: Place::Routed(routes) }
     }
 
     /// See [`Routes::store_of`].
     #[inline]
-    pub fn store(self) -> Option<Routed<'a, R>> {
+    pub fn store(self) -> Option<Routed<'a>> {
         match self.place {
             Place::Store(store) => Some((store, None)),
             Place::Routed(routes) => routes.store_of(self.id),
@@ -88,7 +73,7 @@ impl<'a, R: Runtime> PartitionLog<'a, R> {
     }
 
     #[inline]
-    pub(super) fn store_for_appends(self) -> Option<Routed<'a, R>> {
+    pub(super) fn store_for_appends(self) -> Option<Routed<'a>> {
         match self.place {
             Place::Store(store) => Some((store, None)),
             Place::Routed(routes) => routes.store_for_appends(self.id),
@@ -109,7 +94,7 @@ impl<'a, R: Runtime> PartitionLog<'a, R> {
     /// # Errors
     /// There is none, or its disk hangs: appends must not pile up behind that write.
     #[inline]
-    pub fn accepting(self) -> Result<Routed<'a, R>, ReadError> {
+    pub fn accepting(self) -> Result<Routed<'a>, ReadError> {
         let (store, alarm) = self.store_for_appends().ok_or_else(|| self.refusal())?;
         alarm.map_or(Ok(()), |alarm| alarm.check(Patience::UntilHung))?;
         Ok((store, alarm))
@@ -117,13 +102,13 @@ impl<'a, R: Runtime> PartitionLog<'a, R> {
 
     /// Calls the store of the partition, if it has one.
     #[inline]
-    pub(super) fn with<T: Default>(self, call: impl FnOnce(&LogStore<R>, PartitionId) -> T) -> T {
+    pub(super) fn with<T: Default>(self, call: impl FnOnce(&LogStore, PartitionId) -> T) -> T {
         self.store().map_or_else(T::default, |(store, _)| call(store, self.id))
     }
 
     /// Calls the store that takes the appends of the partition, if it has one.
     #[inline]
-    pub(super) fn with_tail<T: Default>(self, call: impl FnOnce(&LogStore<R>, PartitionId) -> T) -> T {
+    pub(super) fn with_tail<T: Default>(self, call: impl FnOnce(&LogStore, PartitionId) -> T) -> T {
         self.store_for_appends().map_or_else(T::default, |(store, _)| call(store, self.id))
     }
 
@@ -131,7 +116,7 @@ impl<'a, R: Runtime> PartitionLog<'a, R> {
     pub(super) async fn wait<T, F: Future<Output = Result<T, ReadError>>>(
         self,
         patience: Patience,
-        work: impl FnOnce(&'a LogStore<R>, PartitionId) -> F,
+        work: impl FnOnce(&'a LogStore, PartitionId) -> F,
     ) -> Result<T, ReadError> {
         let (store, alarm) = self.store().ok_or_else(|| self.refusal())?;
         let work = pin!(work(store, self.id));

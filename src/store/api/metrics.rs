@@ -9,7 +9,6 @@ use coreline_cluster::controller::core_balancing::PartitionLoad;
 use coreline_cluster::stalls::write_times::WriteTimes;
 use coreline_formats::id_map::IdMap;
 use coreline_formats::ids::{Offset, PartitionId, TopicId};
-use coreline_io::Runtime;
 use coreline_monitoring::metrics::Times;
 use std::sync::Arc;
 
@@ -101,7 +100,7 @@ impl Survey {
     }
 }
 
-impl<R: Runtime> LogStore<R> {
+impl LogStore {
     /// Visits every partition. Calls `pause` after each short step, so that other tasks may run. A transaction is late
     /// if the last batch of its producer has a timestamp before `late_before_ms`. `known` tells whether a topic still
     /// exists: the counters of other topics are dropped.

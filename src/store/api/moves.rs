@@ -6,10 +6,9 @@ use crate::hand_over::Withdrawn;
 use crate::partition::carried_state::Handed;
 use crate::types::StoreError;
 use coreline_formats::ids::PartitionId;
-use coreline_io::Runtime;
 use std::rc::Rc;
 
-impl<R: Runtime> PartitionLog<'_, R> {
+impl PartitionLog<'_> {
     /// Takes a partition back after its move has failed. It is loaded at its next use. Returns false if the partition
     /// had not left.
     pub fn take_back(self) -> bool {
@@ -17,7 +16,7 @@ impl<R: Runtime> PartitionLog<'_, R> {
     }
 }
 
-impl<R: Runtime> LogStore<R> {
+impl LogStore {
     pub(super) fn take_back_departed(&self, id: PartitionId) -> bool {
         let Some(departed) = self.partitions.take_departed(id) else { return false };
         // The move may have failed because the partition got other replicas. It was assigned again then: with its old

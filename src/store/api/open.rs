@@ -40,12 +40,12 @@ use crate::verification::Verifier;
 use coreline_io::{Runtime, TaskGroup};
 use std::rc::Rc;
 
-impl<R: Runtime> LogStore<R> {
+impl LogStore {
     /// Opens the store of `options.shard` and reads its journal. Partitions are loaded at their first use.
     ///
     /// # Errors
     /// An I/O error, or a journal that is corrupt or missing.
-    pub async fn open(runtime: R, mut options: StoreOptions) -> Result<Rc<Self>, StoreError> {
+    pub async fn open(runtime: Runtime, mut options: StoreOptions) -> Result<Rc<Self>, StoreError> {
         options.journal_file_bytes -= options.journal_file_bytes % coreline_io::BLOCK as u64;
         options.check();
         let common = Common::new(runtime, options);

@@ -3,7 +3,6 @@
 use super::log::PartitionLog;
 use crate::partition::Log;
 use coreline_formats::ids::Offset;
-use coreline_io::Runtime;
 
 /// How close the record at an offset is to its deletion.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -26,7 +25,7 @@ pub struct Outlook {
     pub retention_bytes: Option<u64>,
 }
 
-impl<R: Runtime> PartitionLog<'_, R> {
+impl PartitionLog<'_> {
     /// Returns the outlook of the record at an offset; `None` if the partition is not loaded.
     pub fn local_outlook(self, Offset(offset): Offset) -> Option<Outlook> {
         self.with(|store, id| {

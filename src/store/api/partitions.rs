@@ -8,12 +8,11 @@ use crate::types::{PartitionSpec, Role, StoreError};
 use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};
 use coreline_formats::log::log_config::LogConfig;
 use coreline_formats::log::partition_metadata;
-use coreline_io::Runtime;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-impl<R: Runtime> PartitionLog<'_, R> {
+impl PartitionLog<'_> {
     /// Returns true if requests can find the partition in this store.
     pub fn is_here(self) -> bool {
         self.with(|store, id| store.partitions.get_active(id).is_some())
@@ -36,7 +35,7 @@ impl<R: Runtime> PartitionLog<'_, R> {
     }
 }
 
-impl<R: Runtime> LogStore<R> {
+impl LogStore {
     /// Assigns a partition to this shard. Cheap: the partition is loaded from disk at its first use. A repeated call
     /// replaces the spec, for example when a new leadership begins with a newer leader epoch.
     ///

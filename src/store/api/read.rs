@@ -7,9 +7,8 @@ use crate::types::{
     EndBounds, EndOffsets, EpochEnd, OffsetFound, OffsetQuery, ProducerInfo, ReadError, ReadRequest, ReadResult,
 };
 use coreline_formats::ids::{LeaderEpoch, Offset};
-use coreline_io::Runtime;
 
-impl<R: Runtime> PartitionLog<'_, R> {
+impl PartitionLog<'_> {
     /// Reads whole batches, starting with the one that holds `request.offset`. Does not wait for new records: the
     /// result is empty at the end of the log, and where the other replicas have not confirmed the records yet.
     ///

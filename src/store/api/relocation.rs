@@ -14,7 +14,6 @@ use crate::partition::{Partition, Phase};
 use crate::types::{AppendError, PartitionSpec, ReadError, Role, StoreError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
-use coreline_io::Runtime;
 use std::rc::Rc;
 
 /// The bytes in the segment files of a log that do not change any more.
@@ -37,7 +36,7 @@ pub struct FlushedSegment {
     pub is_sealed: bool,
 }
 
-impl<R: Runtime> LogStore<R> {
+impl LogStore {
     /// Returns what a partition was assigned with.
     pub fn spec(&self, id: PartitionId) -> Option<PartitionSpec> {
         self.partitions.get(id).map(|partition| partition.spec.borrow().clone())

@@ -9,14 +9,13 @@ use bytes::Bytes;
 use coreline_cluster::replication::truncation::PlannedTruncation;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::journal::salvage::LogEnd;
-use coreline_io::Runtime;
 use coreline_io::sync::Notified;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::rc::Rc;
 
-impl<R: Runtime> PartitionLog<'_, R> {
+impl PartitionLog<'_> {
     /// Returns true if a corrupt partition is [given up](Self::give_up_damaged).
     pub fn is_given_up(self) -> bool {
         self.with(|store, id| store.damage.is_given_up(id))
@@ -192,7 +191,7 @@ impl<R: Runtime> PartitionLog<'_, R> {
         records: Bytes,
         is_kept: bool,
         (gap, high_watermark): (LeadingGap, Offset),
-    ) -> Result<impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + use<R>, AppendError> {
+    ) -> Result<impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + use<>, AppendError> {
         let (store, alarm) = self.store().ok_or_else(|| self.refusal())?;
         let receiving = pin!(Rc::clone(&store.replicas).receive_fetched(
             self.id,
@@ -270,7 +269,7 @@ impl<R: Runtime> PartitionLog<'_, R> {
     }
 }
 
-impl<R: Runtime> LogStore<R> {
+impl LogStore {
     /// Returns the partitions with other replicas whose files are corrupt: they cannot be loaded, or some of their old
     /// records cannot be read.
     pub fn damaged(&self) -> Vec<PartitionId> {

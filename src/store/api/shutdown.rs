@@ -15,7 +15,7 @@ use std::time::Duration;
 /// The name of an emptied journal while it is being removed.
 const DRAINED: &str = "drained";
 
-impl<R: Runtime> LogStore<R> {
+impl LogStore {
     /// Closes the store: refuses new appends, flushes everything, writes producer snapshots, cuts padding, and marks
     /// the journal as clean.
     ///
@@ -53,7 +53,7 @@ impl<R: Runtime> LogStore<R> {
     /// # Errors
     /// As [`LogStore::open`], and if a journal could not be emptied, for example because the disk is full.
     pub async fn drain_journals(
-        runtime: &R,
+        runtime: &Runtime,
         options: &StoreOptions,
         names: &dyn Fn(PartitionId) -> Option<PartitionSpec>,
     ) -> Result<(), StoreError> {
@@ -103,7 +103,7 @@ impl<R: Runtime> LogStore<R> {
 
 /// Removes the emptied journal of a shard, below `root`. Its files go one by one, so it gets another name first: of a
 /// part that an interruption leaves, old records could count again, without the truncation that removed them.
-async fn remove_drained<R: Runtime>(runtime: &R, root: &Path, journal: &Journal<R>) -> IoResult<()> {
+async fn remove_drained(runtime: &Runtime, root: &Path, journal: &Journal) -> IoResult<()> {
     // The store does not write this if it had no space to complete a partition's files. Then every later startup would
     // miss the journal.
     last_lap::end(runtime, journal.dir(), journal.last_lap()).await?;

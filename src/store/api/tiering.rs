@@ -7,10 +7,9 @@ use crate::LogStore;
 use crate::types::{PartitionSpec, ReadError};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::retention::{LocalFacts, Policy};
-use coreline_io::Runtime;
 use std::ops::Range;
 
-impl<R: Runtime> PartitionLog<'_, R> {
+impl PartitionLog<'_> {
     /// Waits a moment for the current group commit, if the disk has light clients. Call it between the turns of a transfer.
     pub async fn yield_to_light_clients(self) {
         if let Some((store, _)) = self.store() {
@@ -44,7 +43,7 @@ impl<R: Runtime> PartitionLog<'_, R> {
     }
 }
 
-impl<R: Runtime> LogStore<R> {
+impl LogStore {
     /// Returns the spec of a partition of this shard, if its topic is tiered.
     pub fn tiered_spec(&self, id: PartitionId) -> Option<PartitionSpec> {
         let partition = self.partitions.get(id)?;

@@ -4,9 +4,8 @@ use super::disk_failure_alarm::Patience;
 use super::log::PartitionLog;
 use crate::types::ReadError;
 use crate::verification::{Verified, VerifyFrom};
-use coreline_io::Runtime;
 
-impl<R: Runtime> PartitionLog<'_, R> {
+impl PartitionLog<'_> {
     /// Reads the next piece of the log from the disk, within the read budget, and verifies its batches.
     ///
     /// # Errors

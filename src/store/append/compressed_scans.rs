@@ -22,7 +22,7 @@ impl CompressedScans {
     }
 
     /// Returns `None` if the batch needs the closer look of [`Intake::accept`].
-    pub(super) async fn scan(&self, rt: &impl Runtime, intake: Intake<'_>, batch: &[u8]) -> Option<Scan> {
+    pub(super) async fn scan(&self, rt: &Runtime, intake: Intake<'_>, batch: &[u8]) -> Option<Scan> {
         let header = intake.scannable(batch)?;
         let _turn = self.turn.acquire(1).await;
         let mut buffers = self.buffers.take();

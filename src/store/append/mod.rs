@@ -33,22 +33,22 @@ use coreline_io::sync::{OneshotReceiver, oneshot};
 use std::rc::Rc;
 
 /// Validates appends, and passes them to their logs in order.
-pub(crate) struct Appender<R: Runtime> {
-    rt: R,
+pub(crate) struct Appender {
+    rt: Runtime,
     options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle<R>>,
+    lifecycle: Rc<Lifecycle>,
     partitions: Rc<Partitions>,
     counters: Rc<Counters>,
-    commits: Rc<Committer<R>>,
-    loader: Rc<Loader<R>>,
+    commits: Rc<Committer>,
+    loader: Rc<Loader>,
     schemas: RegisteredSchemas,
     small_scans: SmallScans,
     light_scans: CompressedScans,
     heavy_scans: CompressedScans,
 }
 
-impl<R: Runtime> Appender<R> {
-    pub(crate) fn new(common: &Common<R>, commits: &Rc<Committer<R>>, loader: &Rc<Loader<R>>) -> Rc<Self> {
+impl Appender {
+    pub(crate) fn new(common: &Common, commits: &Rc<Committer>, loader: &Rc<Loader>) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),
             options: Rc::clone(&common.options),

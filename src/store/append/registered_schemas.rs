@@ -10,7 +10,7 @@ use coreline_formats::id_map::TopicMap;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::log_config::LogConfig;
 use coreline_formats::log::schema_ids::{Identifier, KnownSchemas, SchemaIds};
-use coreline_io::{Clock, Monotonic};
+use coreline_io::{Monotonic, Runtime};
 use futures_util::future::{Either, select};
 use std::cell::{Ref, RefCell};
 use std::pin::pin;
@@ -80,7 +80,7 @@ impl RegisteredSchemas {
     /// Waits until this core knows all schemas that were registered before the call, or until that takes too long. Does
     /// not wait if that has found no new schema for the topic a moment ago. `ids` are those that this core does not
     /// know.
-    pub(super) async fn refresh(&self, clock: &impl Clock, topic: TopicId, ids: &[Identifier]) -> Registry {
+    pub(super) async fn refresh(&self, clock: &Runtime, topic: TopicId, ids: &[Identifier]) -> Registry {
         let now = clock.now();
         let known =
             self.misses.borrow().get(&topic).filter(|misses| now < misses.until).map(|misses| misses.answer(ids));
@@ -94,7 +94,7 @@ impl RegisteredSchemas {
     }
 
     /// Records that a wait has found no new schema: the topic has none with these ids.
-    pub(super) fn record_miss(&self, clock: &impl Clock, topic: TopicId, registry: Registry, ids: &[Identifier]) {
+    pub(super) fn record_miss(&self, clock: &Runtime, topic: TopicId, registry: Registry, ids: &[Identifier]) {
         let (now, mut misses) = (clock.now(), self.misses.borrow_mut());
         misses.retain(|_, known| now < known.until);
         let misses = misses.entry(topic).or_insert_with(|| Miss { until: now.plus(PAUSE), registry, ids: Vec::new() });

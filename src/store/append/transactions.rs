@@ -6,11 +6,11 @@ use crate::types::{Acks, AppendError, AppendOrigin, ReadError, Role, TxnMarker, 
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId, ProducerEpoch, ProducerId};
 use coreline_formats::log::transaction_verification::{TxnProducer, VerificationGuard};
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use futures_util::FutureExt;
 use std::rc::Rc;
 
-impl<R: Runtime> Appender<R> {
+impl Appender {
     /// See [`crate::LogStore::append_markers`].
     pub(crate) fn append_markers(self: &Rc<Self>, markers: Vec<TxnMarker>, now_ms: i64) -> bool {
         let origin = AppendOrigin { acks: Acks::All, now_ms };
@@ -38,7 +38,7 @@ impl<R: Runtime> Appender<R> {
         self: &Rc<Self>,
         markers: Vec<TxnMarker>,
         now_ms: i64,
-    ) -> impl Future<Output = Vec<Result<Offset, AppendError>>> + use<R> {
+    ) -> impl Future<Output = Vec<Result<Offset, AppendError>>> + use<> {
         let origin = AppendOrigin { acks: Acks::All, now_ms };
         self.repeat_markers(&markers, origin);
         let waits: Vec<_> = markers.into_iter().map(|m| self.submit(m.partition, Payload::Marker(m), origin)).collect();

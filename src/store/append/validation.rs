@@ -22,7 +22,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::append_validation::{Accepted, Intake, Refused, Unregistered};
 use coreline_formats::log::schema_ids::SchemaIds;
-use coreline_io::{Monotonic, Runtime, TaskGroup};
+use coreline_io::{Monotonic, TaskGroup};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ impl Rules {
     }
 }
 
-impl<R: Runtime> Appender<R> {
+impl Appender {
     /// Validates an append and passes it to the log: within this call, unless this append needs a helper thread or a
     /// newer schema, or an earlier one still waits.
     pub(super) fn validate(

@@ -15,14 +15,14 @@ use crate::cache::freed_memory::{FREED_AT_ONCE, GIVEN_BACK_AT_ONCE};
 use crate::partition::Partition;
 use crate::partition::tail::RunRef;
 use crate::types::SpareMemory;
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// Interval of the checks.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-impl<R: Runtime> BatchCache<R> {
+impl BatchCache {
     /// Keeps flushed batches in memory for readers, until others need the space.
     pub(crate) fn keep_in_memory(self: &Rc<Self>, partition: &Rc<Partition>, runs: Vec<RunRef>) {
         let cache = &self.batches;

@@ -7,7 +7,7 @@
 use crate::cache::BatchCache;
 use crate::cache::flushed_batches::CACHE_SMALL;
 use crate::partition::tail::RemovedRuns;
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ pub(super) const GIVEN_BACK_AT_ONCE: usize = if cfg!(test) { 32 << 10 } else { 3
 /// The pause after that.
 const PAUSE: Duration = Duration::from_millis(5);
 
-impl<R: Runtime> BatchCache<R> {
+impl BatchCache {
     /// Frees runs that were taken out of a partition's tail: a few at once, many in the background. Must not be called
     /// while the partition is borrowed, because the background task may run at once.
     pub(crate) fn free_runs(self: &Rc<Self>, mut runs: RemovedRuns) {

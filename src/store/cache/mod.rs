@@ -18,15 +18,15 @@ use coreline_io::Runtime;
 use std::rc::Rc;
 
 /// The cache of flushed batches of a shard, with the tasks that adapt its size and free its memory.
-pub(crate) struct BatchCache<R: Runtime> {
-    rt: R,
+pub(crate) struct BatchCache {
+    rt: Runtime,
     options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle<R>>,
+    lifecycle: Rc<Lifecycle>,
     batches: FlushedBatches,
 }
 
-impl<R: Runtime> BatchCache<R> {
-    pub(crate) fn new(common: &Common<R>) -> Rc<Self> {
+impl BatchCache {
+    pub(crate) fn new(common: &Common) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),
             options: Rc::clone(&common.options),

@@ -57,10 +57,10 @@ impl Checkpoint {
 }
 
 /// The high watermarks of replicated partitions that are not loaded, and the task that writes the checkpoint of all.
-pub(crate) struct HighWatermarks<R: Runtime> {
-    rt: R,
+pub(crate) struct HighWatermarks {
+    rt: Runtime,
     options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle<R>>,
+    lifecycle: Rc<Lifecycle>,
     partitions: Rc<Partitions>,
     /// What the files said at startup, until all partitions of the shard are assigned.
     saved: RefCell<Option<Unclaimed<SavedHighWatermarks>>>,
@@ -81,8 +81,8 @@ pub(crate) struct HighWatermarks<R: Runtime> {
     has_failed: Cell<bool>,
 }
 
-impl<R: Runtime> HighWatermarks<R> {
-    pub(crate) fn new(common: &Common<R>, saved: Arc<SavedHighWatermarks>) -> Rc<Self> {
+impl HighWatermarks {
+    pub(crate) fn new(common: &Common, saved: Arc<SavedHighWatermarks>) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),
             options: Rc::clone(&common.options),
@@ -322,8 +322,8 @@ impl SavedHighWatermarks {
 }
 
 /// Returns the checkpoints of all shards, which the stores of a node read once for all of them.
-pub(crate) async fn saved_checkpoints<R: Runtime>(
-    rt: &R,
+pub(crate) async fn saved_checkpoints(
+    rt: &Runtime,
     options: &StoreOptions,
 ) -> Result<Arc<SavedHighWatermarks>, StoreError> {
     let dir = options.data_dir.join("journal").join(DIRECTORY);
@@ -342,7 +342,7 @@ pub(crate) async fn saved_checkpoints<R: Runtime>(
 
 /// Reads the checkpoints of all shards. Ignores corrupt files, but not errors that may pass: without its high watermark, a follower
 /// would truncate committed records and keep no copy.
-pub(crate) async fn read_checkpoints<R: Runtime>(rt: &R, data_dir: &Path) -> IoResult<SavedHighWatermarks> {
+pub(crate) async fn read_checkpoints(rt: &Runtime, data_dir: &Path) -> IoResult<SavedHighWatermarks> {
     let dir = data_dir.join("journal").join(DIRECTORY);
     let entries = match rt.list_dir(&dir).await {
         Err(error) if error.kind == IoErrorKind::NotFound => Vec::new(),

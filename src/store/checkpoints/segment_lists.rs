@@ -38,12 +38,12 @@ const DIRECTORY: &str = "segment-lists";
 const WRITTEN_EVERY: Duration = Duration::from_secs(300);
 
 /// The segment lists of a shard: those from the last write for partitions that are not loaded yet, and their file.
-pub(crate) struct SegmentLists<R: Runtime> {
-    rt: R,
+pub(crate) struct SegmentLists {
+    rt: Runtime,
     options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle<R>>,
+    lifecycle: Rc<Lifecycle>,
     partitions: Rc<Partitions>,
-    high_watermarks: Rc<HighWatermarks<R>>,
+    high_watermarks: Rc<HighWatermarks>,
     /// The lists in the files, from when they are read until the shard has copied those of its partitions.
     in_files: RefCell<Option<Unclaimed<ListsInFiles>>>,
     /// The lists of partitions that are not loaded yet.
@@ -66,8 +66,8 @@ pub(crate) struct SegmentLists<R: Runtime> {
     reset_count: Cell<u64>,
 }
 
-impl<R: Runtime> SegmentLists<R> {
-    pub(crate) fn new(common: &Common<R>, high_watermarks: &Rc<HighWatermarks<R>>) -> Rc<Self> {
+impl SegmentLists {
+    pub(crate) fn new(common: &Common, high_watermarks: &Rc<HighWatermarks>) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),
             options: Rc::clone(&common.options),
@@ -365,12 +365,12 @@ impl<R: Runtime> SegmentLists<R> {
 }
 
 /// Refuses a data directory with a corrupt list at startup. Its loads could not tell whether segments are missing.
-pub(crate) async fn check_lists<R: Runtime>(rt: &R, data_dir: &Path) -> Result<(), StoreError> {
+pub(crate) async fn check_lists(rt: &Runtime, data_dir: &Path) -> Result<(), StoreError> {
     read_files(rt, &data_dir.join(DIRECTORY), async |_, _| {}).await
 }
 
 /// Calls `found` with the shard and the contents of each file, once it has passed its checksum.
-async fn read_files<R: Runtime>(rt: &R, dir: &Path, mut found: impl AsyncFnMut(u16, &[u8])) -> Result<(), StoreError> {
+async fn read_files(rt: &Runtime, dir: &Path, mut found: impl AsyncFnMut(u16, &[u8])) -> Result<(), StoreError> {
     let entries = match rt.list_dir(dir).await {
         Err(error) if error.kind == IoErrorKind::NotFound => Vec::new(),
         entries => entries.map_err(StoreError::io("list the segment lists"))?,
@@ -405,7 +405,7 @@ struct ListsInFiles {
 }
 
 impl ListsInFiles {
-    async fn read<R: Runtime>(rt: &R, dir: &Path) -> Self {
+    async fn read(rt: &Runtime, dir: &Path) -> Self {
         let mut found = Self::default();
         let add = async |shard: u16, file: &[u8]| {
             for (generation, id, list) in decode(file).into_iter().flatten() {
@@ -435,7 +435,7 @@ impl ListsInFiles {
 }
 
 /// Removes the lists of all shards. Each partition is taken as it is found, until there are new ones.
-pub(crate) async fn remove_lists<R: Runtime>(rt: &R, data_dir: &Path) -> IoResult<()> {
+pub(crate) async fn remove_lists(rt: &Runtime, data_dir: &Path) -> IoResult<()> {
     match rt.remove_dir_all(&data_dir.join(DIRECTORY)).await {
         Err(error) if error.kind == IoErrorKind::NotFound => Ok(()),
         removed => removed,

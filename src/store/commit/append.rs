@@ -7,10 +7,9 @@ use crate::partition::pending_appends::{AnswerSender, Payload, QueuedAppend};
 use crate::partition::tail::OWNED_BYTES_MIN;
 use crate::shared::shared_disk::Space;
 use crate::types::{Acks, AppendError, Role, not_leader};
-use coreline_io::Runtime;
 use std::rc::Rc;
 
-impl<R: Runtime> Committer<R> {
+impl Committer {
     /// Appends to the log of a loaded partition. Refuses the append if the partition was deleted meanwhile, or if
     /// another broker leads it.
     pub(crate) fn append_to_log(self: &Rc<Self>, partition: &Rc<Partition>, append: QueuedAppend) {

@@ -14,14 +14,14 @@ use crate::lifecycle::DISK_FULL_CODE;
 use crate::partition::{Lane, Log, Partition};
 use crate::types::{CommitTimes, Role};
 use coreline_formats::log::log_config::Durability;
-use coreline_io::{IoErrorKind, Runtime, TaskGroup};
+use coreline_io::{IoErrorKind, TaskGroup};
 use std::rc::Rc;
 use std::time::Duration;
 
 /// The journal records the end of a sole replica's direct write after this time at the latest.
 const NOTED_AFTER: Duration = Duration::from_secs(1);
 
-impl<R: Runtime> Committer<R> {
+impl Committer {
     /// Returns true if the `waiting` bytes of a partition should be written directly. Half of the usual amount is enough
     /// if they would delay light clients, or if a group commit would have nothing else (`is_alone`), and the append need not
     /// wait for more than its own write.

@@ -15,7 +15,7 @@ use crate::types::FatalReason;
 use coreline_formats::ids::{PartitionId, TopicId};
 use coreline_formats::protocol::compact_topic::JournalErasure;
 use coreline_io::sync::Notify;
-use coreline_io::{IoError, Monotonic, Runtime, TaskGroup, WriteSyncError};
+use coreline_io::{IoError, Monotonic, TaskGroup, WriteSyncError};
 use coreline_jobs::Kind;
 use futures_util::future::select;
 use std::cell::{Cell, RefCell};
@@ -59,7 +59,7 @@ impl Erasures {
     }
 }
 
-impl<R: Runtime> Committer<R> {
+impl Committer {
     /// See [`crate::LogStore::erase_journal`].
     pub(crate) fn erase_journal(self: &Rc<Self>) {
         self.erasures.requested.set(self.cause_erasure());

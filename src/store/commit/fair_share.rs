@@ -10,7 +10,7 @@ use crate::commit::Committer;
 use crate::partition::{Lane, PIECE_BYTES_MAX, Partition};
 use crate::shared::shared_disk::SharedDisk;
 use coreline_formats::ids::PartitionId;
-use coreline_io::{Monotonic, Runtime};
+use coreline_io::Monotonic;
 use coreline_pacing::fair_share::disk_window::{Phase, Write};
 use std::rc::Rc;
 
@@ -64,7 +64,7 @@ impl Drop for AtDevice {
     }
 }
 
-impl<R: Runtime> Committer<R> {
+impl Committer {
     /// See [`crate::PartitionLog::favour`].
     pub(crate) fn favour(&self, id: PartitionId, now: Monotonic) {
         if let Some(partition) = self.partitions.get_active(id) {

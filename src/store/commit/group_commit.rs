@@ -16,7 +16,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_formats::log::journal::{Entry, FrameBuilder};
 use coreline_io::sync::oneshot;
-use coreline_io::{IoErrorKind, Monotonic, Runtime, TaskGroup, WriteSyncError};
+use coreline_io::{IoErrorKind, Monotonic, TaskGroup, WriteSyncError};
 use futures_util::future::{Either, select};
 use std::pin::pin;
 use std::rc::Rc;
@@ -53,7 +53,7 @@ impl Group {
     }
 }
 
-impl<R: Runtime> Committer<R> {
+impl Committer {
     /// Handles a failure to fill the journal with zeros. If the disk has no space for them, the journal does without:
     /// its file then grows with each frame. Any other error is fatal, and so is any error of the sync, which covers
     /// frames, too.

@@ -2,10 +2,9 @@
 
 use crate::commit::Committer;
 use crate::partition::Partition;
-use coreline_io::Runtime;
 use std::rc::Rc;
 
-impl<R: Runtime> Committer<R> {
+impl Committer {
     /// Blocks commits, flushes and direct writes of a partition, and waits for those in progress. [`Self::unhold`]
     /// ends this.
     pub(crate) async fn hold(&self, partition: &Rc<Partition>) {

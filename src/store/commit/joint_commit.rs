@@ -18,9 +18,9 @@ use crate::partition::Partition;
 use crate::types::Role;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
-use coreline_io::{IoError, Runtime};
+use coreline_io::IoError;
 
-impl<R: Runtime> Committer<R> {
+impl Committer {
     /// See [`crate::LogStore::can_join`].
     pub(crate) fn can_join(&self, ids: &[PartitionId], bytes: usize) -> bool {
         if !self.lifecycle.is_open() || bytes >= self.options.direct_bytes_min {

@@ -56,23 +56,23 @@ use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 
 /// Commits the appends of a shard. It is the only writer of the journal.
-pub(crate) struct Committer<R: Runtime> {
-    rt: R,
+pub(crate) struct Committer {
+    rt: Runtime,
     options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle<R>>,
+    lifecycle: Rc<Lifecycle>,
     partitions: Rc<Partitions>,
     counters: Rc<Counters>,
-    budget: Rc<ReadBudget<R>>,
+    budget: Rc<ReadBudget>,
     activity: Rc<Activity>,
     reserve: Rc<Reserve>,
-    pub(crate) space: Rc<FreeSpace<R>>,
+    pub(crate) space: Rc<FreeSpace>,
     cleaner_queue: Rc<CleanerQueue>,
-    cache: Rc<BatchCache<R>>,
-    journal: Rc<Journal<R>>,
-    high_watermarks: Rc<HighWatermarks<R>>,
-    states: Rc<StateCheckpoints<R>>,
-    flush_queue: Rc<FlushScheduler<R>>,
-    segments: Rc<SegmentWriter<R>>,
+    cache: Rc<BatchCache>,
+    journal: Rc<Journal>,
+    high_watermarks: Rc<HighWatermarks>,
+    states: Rc<StateCheckpoints>,
+    flush_queue: Rc<FlushScheduler>,
+    segments: Rc<SegmentWriter>,
     queue: CommitQueue,
     erasures: Erasures,
     hooks: CommitHooks,
@@ -87,19 +87,19 @@ pub(crate) struct Committer<R: Runtime> {
     has_warned_of_fill: Cell<bool>,
 }
 
-impl<R: Runtime> Committer<R> {
+impl Committer {
     #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
     pub(crate) fn new(
-        common: &Common<R>,
+        common: &Common,
         activity: &Rc<Activity>,
         reserve: &Rc<Reserve>,
         cleaner_queue: &Rc<CleanerQueue>,
-        cache: &Rc<BatchCache<R>>,
-        journal: &Rc<Journal<R>>,
-        high_watermarks: &Rc<HighWatermarks<R>>,
-        states: &Rc<StateCheckpoints<R>>,
-        flush_queue: &Rc<FlushScheduler<R>>,
-        segments: &Rc<SegmentWriter<R>>,
+        cache: &Rc<BatchCache>,
+        journal: &Rc<Journal>,
+        high_watermarks: &Rc<HighWatermarks>,
+        states: &Rc<StateCheckpoints>,
+        flush_queue: &Rc<FlushScheduler>,
+        segments: &Rc<SegmentWriter>,
     ) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),

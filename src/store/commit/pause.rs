@@ -1,11 +1,11 @@
 //! Lets a group commit wait for more appends, as [`coreline_formats::log::commit_pace`] decides.
 
 use crate::commit::Committer;
-use coreline_io::{Monotonic, Runtime};
+use coreline_io::Monotonic;
 use futures_util::future::select;
 use std::pin::pin;
 
-impl<R: Runtime> Committer<R> {
+impl Committer {
     /// Counts an append for the next group.
     pub(super) fn gathered(&self, bytes: usize) {
         if self.queue.pace.borrow_mut().appended(bytes) {

@@ -13,9 +13,8 @@ use crate::lifecycle::DISK_FULL_CODE;
 use crate::partition::Log;
 use crate::types::{AppendError, Offer, OfferHook};
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
-use coreline_io::Runtime;
 
-impl<R: Runtime> Committer<R> {
+impl Committer {
     /// See [`crate::LogStore::offer_uncommitted`].
     pub(crate) fn offer_uncommitted(&self, hook: OfferHook) {
         self.on_offer.get_or_init(|| hook);

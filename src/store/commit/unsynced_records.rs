@@ -7,7 +7,7 @@ use crate::partition::Partition;
 use crate::types::FatalReason;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::log_config::Durability;
-use coreline_io::{Monotonic, Runtime, TaskGroup};
+use coreline_io::{Monotonic, TaskGroup};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ const CONFIG_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Committed batches are queued for a flush after this time at the latest.
 const FLUSH_AGE: Duration = Duration::from_secs(30);
 
-impl<R: Runtime> Committer<R> {
+impl Committer {
     /// Records that a group commit was not synced, which has `bytes` of the partition and was done at `now`.
     pub(super) fn note_journal_unsynced(&self, partition: &Rc<Partition>, bytes: usize, now: Monotonic) {
         self.journal.pending().add_unsynced_in_journal(bytes);

@@ -20,7 +20,7 @@ use coreline_formats::log::producer_state::ProducerEntry;
 use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_formats::log::txn_index::{AbortedTxn, FileNote};
 use coreline_formats::log::{batch, txn_index};
-use coreline_io::{File, IoError, IoErrorKind, Runtime};
+use coreline_io::{IoError, IoErrorKind};
 use std::cell::Cell;
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -74,7 +74,7 @@ pub(super) struct Built {
     counts: Counts,
 }
 
-impl<R: Runtime> Compactor<R> {
+impl Compactor {
     /// Cleans a partition as far as the offset map reaches.
     pub(super) async fn clean(
         self: &Rc<Self>,
@@ -248,7 +248,7 @@ impl<R: Runtime> Compactor<R> {
         let interval = job.config.index_interval_bytes;
         let file =
             self.files.side_files(&job.partition).create(&path).await.map_err(|e| self.cleaned_write_failed(job, e))?;
-        let mut writer = CleanedSegment::<R>::new(file, base, job.piece, interval);
+        let mut writer = CleanedSegment::new(file, base, job.piece, interval);
         let (mut changed, mut removed_end) = (segments.len() > 1, None);
         let mut counts = Counts::default();
         for segment in segments {
@@ -325,7 +325,7 @@ impl<R: Runtime> Compactor<R> {
     }
 
     /// Completes the new segment and its indexes, and makes them and their names durable. Returns the segment's size.
-    async fn finish_files(&self, job: &Job, writer: CleanedSegment<R>, base: i64) -> Result<u64, CleanError> {
+    async fn finish_files(&self, job: &Job, writer: CleanedSegment, base: i64) -> Result<u64, CleanError> {
         let finished = writer.finish().await.map_err(|e| self.cleaned_write_failed(job, e))?;
         let (file, size, index) = finished;
         file.sync_data().await.map_err(|e| self.cleaned_sync_failed(e))?;
@@ -367,12 +367,7 @@ impl<R: Runtime> Compactor<R> {
         self.files.dir(&job.partition).join(format!("{}{}", file_name(base, kind), Swap::SUFFIX))
     }
 
-    async fn batch_reader(
-        &self,
-        job: &Job,
-        segment: &SegmentView,
-        position: u64,
-    ) -> Result<BatchReader<R>, CleanError> {
+    async fn batch_reader(&self, job: &Job, segment: &SegmentView, position: u64) -> Result<BatchReader, CleanError> {
         self.check_still_valid(job)?;
         let path = self.files.segment_path(&job.partition, segment.base, FileKind::Log);
         let file = self.files.open(&path).await.map_err(|e| self.read_failed(job, &e))?;
@@ -383,7 +378,7 @@ impl<R: Runtime> Compactor<R> {
     async fn next_batch(
         &self,
         job: &Job,
-        reader: &mut BatchReader<R>,
+        reader: &mut BatchReader,
     ) -> Result<Option<(RecordBatchHeader, Bytes)>, CleanError> {
         let mut read = 0;
         let batch = reader.next(&mut read).await;

@@ -4,13 +4,12 @@ use crate::compaction::{CleanError, Compactor};
 use crate::partition::Partition;
 use coreline_formats::log::compaction::Assessment;
 use coreline_formats::log::log_config::LogConfig;
-use coreline_io::Runtime;
 use std::rc::Rc;
 
 /// The least time between 2 such rolls of a partition.
 const PAUSE_MS_MIN: i64 = 1000;
 
-impl<R: Runtime> Compactor<R> {
+impl Compactor {
     /// Determines what can be cleaned in a partition, after a roll if that is due.
     pub(super) async fn assess_with_deadline(
         self: &Rc<Self>,

@@ -8,13 +8,13 @@ use crate::read_budget::ReadBudget;
 use bytes::{Bytes, BytesMut};
 use coreline_formats::log::batch;
 use coreline_formats::log::batch::RecordBatchHeader;
-use coreline_io::{BLOCK, File, IoResult, Runtime};
+use coreline_io::{BLOCK, File, IoResult};
 use std::rc::Rc;
 
 /// Reads a sealed segment batch by batch, and checks each batch.
-pub(super) struct BatchReader<R: Runtime> {
-    file: ReadOnlyFile<R>,
-    budget: Rc<ReadBudget<R>>,
+pub(super) struct BatchReader {
+    file: ReadOnlyFile,
+    budget: Rc<ReadBudget>,
     path: PartitionPath,
     /// Position of `buffer` in the file.
     position: u64,
@@ -25,10 +25,10 @@ pub(super) struct BatchReader<R: Runtime> {
     pub(super) expected: i64,
 }
 
-impl<R: Runtime> BatchReader<R> {
+impl BatchReader {
     pub(super) fn new(
-        file: ReadOnlyFile<R>,
-        budget: Rc<ReadBudget<R>>,
+        file: ReadOnlyFile,
+        budget: Rc<ReadBudget>,
         path: PartitionPath,
         base: i64,
         position: u64,
@@ -88,8 +88,8 @@ impl<R: Runtime> BatchReader<R> {
 }
 
 /// Writes a cleaned segment.
-pub(super) struct CleanedSegment<R: Runtime> {
-    file: R::File,
+pub(super) struct CleanedSegment {
+    file: File,
     /// Bytes written to the file, always whole blocks.
     written: u64,
     pending: BytesMut,
@@ -98,9 +98,9 @@ pub(super) struct CleanedSegment<R: Runtime> {
     pub(super) index: IndexBuilder,
 }
 
-impl<R: Runtime> CleanedSegment<R> {
+impl CleanedSegment {
     /// Takes over an empty file.
-    pub(super) fn new(file: R::File, base: i64, piece: usize, interval: u64) -> Self {
+    pub(super) fn new(file: File, base: i64, piece: usize, interval: u64) -> Self {
         let piece = piece.next_multiple_of(BLOCK);
         Self { file, written: 0, pending: BytesMut::new(), piece, interval, index: IndexBuilder::new(base) }
     }
@@ -134,7 +134,7 @@ impl<R: Runtime> CleanedSegment<R> {
     }
 
     /// Writes the remaining bytes and truncates the file to its exact length. The caller syncs the file.
-    pub(super) async fn finish(mut self) -> IoResult<(R::File, u64, IndexBuilder)> {
+    pub(super) async fn finish(mut self) -> IoResult<(File, u64, IndexBuilder)> {
         let size = self.size();
         if !self.pending.is_empty() {
             let mut last = std::mem::take(&mut self.pending);

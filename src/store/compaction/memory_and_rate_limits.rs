@@ -6,7 +6,6 @@ use crate::compaction::clean::Job;
 use crate::compaction::{CleanError, Compactor};
 use crate::shared::shared_cleaner::Loan;
 use coreline_formats::log::compaction::OffsetMap;
-use coreline_io::Runtime;
 use std::time::Duration;
 
 /// How often a waiting cleaner checks whether it may go on, or must give up.
@@ -14,7 +13,7 @@ const CHECKED_EVERY: Duration = Duration::from_millis(20);
 /// The longest time for which one read or write uses the rate, however low that is.
 const COST_SECONDS_MAX: u64 = 60;
 
-impl<R: Runtime> Compactor<R> {
+impl Compactor {
     /// Waits for the memory of a map for `records` records. The loan must outlive the map.
     pub(super) async fn borrow_map(&self, job: &Job, records: u64) -> Result<(Loan, OffsetMap), CleanError> {
         let options = self.settings.borrow().clone();

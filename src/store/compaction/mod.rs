@@ -75,40 +75,40 @@ impl From<StoreError> for CleanError {
 }
 
 /// The cleaner of a shard: compacts the partitions in its [`CleanerQueue`].
-pub(crate) struct Compactor<R: Runtime> {
-    rt: R,
-    lifecycle: Rc<Lifecycle<R>>,
+pub(crate) struct Compactor {
+    rt: Runtime,
+    lifecycle: Rc<Lifecycle>,
     partitions: Rc<Partitions>,
     counters: Rc<Counters>,
-    budget: Rc<ReadBudget<R>>,
-    damage: Rc<Damage<R>>,
+    budget: Rc<ReadBudget>,
+    damage: Rc<Damage>,
     cleaner_queue: Rc<CleanerQueue>,
-    cache: Rc<BatchCache<R>>,
-    files: Rc<PartitionFiles<R>>,
-    locks: Rc<SegmentLocks<R>>,
-    indexes: Rc<Indexes<R>>,
-    segments: Rc<SegmentWriter<R>>,
-    loader: Rc<Loader<R>>,
-    retention: Rc<Retention<R>>,
-    space: Rc<FreeSpace<R>>,
+    cache: Rc<BatchCache>,
+    files: Rc<PartitionFiles>,
+    locks: Rc<SegmentLocks>,
+    indexes: Rc<Indexes>,
+    segments: Rc<SegmentWriter>,
+    loader: Rc<Loader>,
+    retention: Rc<Retention>,
+    space: Rc<FreeSpace>,
     settings: RefCell<CleanerOptions>,
     shared: SharedCleaner,
 }
 
-impl<R: Runtime> Compactor<R> {
+impl Compactor {
     #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
     pub(crate) fn new(
-        common: &Common<R>,
-        damage: &Rc<Damage<R>>,
+        common: &Common,
+        damage: &Rc<Damage>,
         cleaner_queue: &Rc<CleanerQueue>,
-        cache: &Rc<BatchCache<R>>,
-        files: &Rc<PartitionFiles<R>>,
-        locks: &Rc<SegmentLocks<R>>,
-        indexes: &Rc<Indexes<R>>,
-        segments: &Rc<SegmentWriter<R>>,
-        loader: &Rc<Loader<R>>,
-        retention: &Rc<Retention<R>>,
-        space: &Rc<FreeSpace<R>>,
+        cache: &Rc<BatchCache>,
+        files: &Rc<PartitionFiles>,
+        locks: &Rc<SegmentLocks>,
+        indexes: &Rc<Indexes>,
+        segments: &Rc<SegmentWriter>,
+        loader: &Rc<Loader>,
+        retention: &Rc<Retention>,
+        space: &Rc<FreeSpace>,
     ) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),

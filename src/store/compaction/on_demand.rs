@@ -13,7 +13,6 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_formats::log::compaction::Assessment;
 use coreline_formats::log::log_config::LogConfig;
-use coreline_io::Runtime;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -21,7 +20,7 @@ use std::time::Duration;
 /// again.
 const RECHECK_MS: i64 = 100;
 
-impl<R: Runtime> Compactor<R> {
+impl Compactor {
     /// See [`crate::PartitionLog::compact_now`].
     pub(crate) async fn compact_now(self: &Rc<Self>, id: PartitionId) -> Result<CompactionState, ReadError> {
         let partition = self.loader.loaded(id).await?;

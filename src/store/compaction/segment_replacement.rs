@@ -26,14 +26,14 @@ use crate::partition::segments_lock::SegmentsLock;
 use crate::partition::tail::RemovedRuns;
 use crate::partition::{Log, Partition, Segment, TxnFile};
 use coreline_formats::log::compaction::Swap;
-use coreline_io::{IoErrorKind, IoResult, Runtime};
+use coreline_io::{IoErrorKind, IoResult};
 use std::rc::Rc;
 use std::time::Duration;
 
 /// The wait before the next attempt if the disk is full.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
-impl<R: Runtime> Compactor<R> {
+impl Compactor {
     /// Replaces old segments with a cleaned one. Flushes, truncations and deletions of the partition wait until it is
     /// done. Reads from disk wait only while files are renamed.
     pub(super) async fn swap_in(self: &Rc<Self>, job: &Job, built: &Built) -> Result<(), CleanError> {

@@ -2,7 +2,7 @@
 
 use super::{CleanError, Compactor};
 use crate::partition::Partition;
-use coreline_io::{IoErrorKind, Runtime};
+use coreline_io::IoErrorKind;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ const LOGGER: &str = "coreline_store::compaction";
 /// The shortest wait after a failed attempt, even if `log.cleaner.backoff.ms` is less.
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(100);
 
-impl<R: Runtime> Compactor<R> {
+impl Compactor {
     pub(super) fn clean_failed(&self, error: &coreline_io::IoError) -> CleanError {
         match error.kind {
             IoErrorKind::StorageFull => CleanError::NoSpace(error.to_string()),

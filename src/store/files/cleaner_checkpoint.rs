@@ -5,9 +5,9 @@ use crate::files::PartitionFiles;
 use crate::partition::{Log, Partition};
 use coreline_formats::log::checked_lines::has_checksum;
 use coreline_formats::log::compaction::CleanerCheckpoint;
-use coreline_io::{DirContents, IoError, IoErrorKind, IoResult, Runtime};
+use coreline_io::{DirContents, IoError, IoErrorKind, IoResult};
 
-impl<R: Runtime> PartitionFiles<R> {
+impl PartitionFiles {
     /// Returns the checkpoint, which has zeros if the log has never been compacted.
     pub(crate) async fn cleaner_checkpoint(&self, partition: &Partition) -> IoResult<CleanerCheckpoint> {
         let state = partition.with(|log| (log.segments.generation(), log.cleaner_checkpoint.as_deref().copied()));

@@ -21,13 +21,13 @@ use coreline_formats::log::known_gaps::{GAPS_FILE, KnownGaps};
 use coreline_formats::log::log_config::Durability;
 use coreline_formats::log::segment::{FileKind, parse_file_name};
 use coreline_formats::log::{partition_metadata, rewrite_number};
-use coreline_io::{IoErrorKind, IoResult, OpenOptions, Runtime};
+use coreline_io::{File, IoErrorKind, IoResult, OpenOptions};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 /// Permission to change the files of one partition, within the scope `S`.
-pub(crate) struct WriteGuard<'a, R: Runtime, S> {
-    files: &'a PartitionFiles<R>,
+pub(crate) struct WriteGuard<'a, S> {
+    files: &'a PartitionFiles,
     partition: &'a Partition,
     scope: S,
 }
@@ -62,13 +62,13 @@ impl StagedFiles {
     }
 }
 
-impl<R: Runtime> PartitionFiles<R> {
+impl PartitionFiles {
     /// Invalidates the partition's state checkpoint, which takes no I/O if it has none. If the log is loaded, the caller
     /// must hold its segments lock as long as the guard: a new checkpoint is written only under that lock.
     pub(crate) async fn invalidate<'a>(
         &'a self,
         partition: &'a Rc<Partition>,
-    ) -> IoResult<WriteGuard<'a, R, Invalidated>> {
+    ) -> IoResult<WriteGuard<'a, Invalidated>> {
         // A swap holds the segments lock, so only the compaction itself can be here.
         if partition.with(|log| log.is_swapping()) == Some(true) {
             self.side_files(partition).mark_rewritten().await?;
@@ -81,7 +81,7 @@ impl<R: Runtime> PartitionFiles<R> {
     pub(crate) async fn invalidate_to_free_space<'a>(
         &'a self,
         partition: &'a Rc<Partition>,
-    ) -> Result<WriteGuard<'a, R, Invalidated>, ErrorCode> {
+    ) -> Result<WriteGuard<'a, Invalidated>, ErrorCode> {
         match self.invalidate(partition).await {
             Ok(guard) => Ok(guard),
             Err(error) => {
@@ -92,10 +92,7 @@ impl<R: Runtime> PartitionFiles<R> {
 
     /// Prepares one write of batches. Usually the journal has them durably, and the checkpoint stays valid. Otherwise
     /// this invalidates it.
-    pub(crate) async fn prepare_flush<'a>(
-        &'a self,
-        partition: &'a Rc<Partition>,
-    ) -> IoResult<WriteGuard<'a, R, Flush>> {
+    pub(crate) async fn prepare_flush<'a>(&'a self, partition: &'a Rc<Partition>) -> IoResult<WriteGuard<'a, Flush>> {
         let durable = partition.spec.borrow().config.durability == Durability::Durable;
         if !durable || partition.with(|log| log.has_unsynced()) != Some(false) {
             self.invalidate(partition).await?;
@@ -104,7 +101,7 @@ impl<R: Runtime> PartitionFiles<R> {
     }
 
     /// Returns a guard for changes that leave the partition's checkpoint valid.
-    pub(crate) fn side_files<'a>(&'a self, partition: &'a Partition) -> WriteGuard<'a, R, SideFiles> {
+    pub(crate) fn side_files<'a>(&'a self, partition: &'a Partition) -> WriteGuard<'a, SideFiles> {
         WriteGuard { files: self, partition, scope: SideFiles }
     }
 
@@ -116,7 +113,7 @@ impl<R: Runtime> PartitionFiles<R> {
     }
 }
 
-impl<R: Runtime, S: Scope> WriteGuard<'_, R, S> {
+impl<S: Scope> WriteGuard<'_, S> {
     /// Returns the real path of a file, after it has asserted that this guard may change it.
     fn check<'p>(&self, PartitionPath(path): &'p PartitionPath) -> &'p Path {
         debug_assert_eq!(path.parent(), Some(&*self.files.dir(self.partition).0), "a file of another partition");
@@ -142,26 +139,26 @@ impl<R: Runtime, S: Scope> WriteGuard<'_, R, S> {
     }
 
     /// Returns a file for writing, from the cache of open files. With `create`, creates it if it is missing.
-    pub(crate) async fn open(&self, path: &PartitionPath, create: bool) -> IoResult<Rc<R::File>> {
+    pub(crate) async fn open(&self, path: &PartitionPath, create: bool) -> IoResult<Rc<File>> {
         self.files.open.get(&self.files.rt, self.check(path), create).await
     }
 
     /// Returns the segment in which a failed write may have left bytes, so that the caller can truncate them. No
     /// checkpoint covers these bytes.
-    pub(crate) async fn open_with_surplus(&self, base: i64) -> IoResult<Rc<R::File>> {
+    pub(crate) async fn open_with_surplus(&self, base: i64) -> IoResult<Rc<File>> {
         let surplus = self.partition.with(|log| log.files.surplus()).flatten();
         assert_eq!(surplus.map(|(segment, _)| segment), Some(base), "no write to this segment has failed");
         self.files.open_segment(self.partition, base).await.map(|file| file.0)
     }
 
     /// Opens the segment that a flush may have extended before a crash, to sync it and to read its size.
-    pub(crate) async fn open_unseen(&self, base: i64) -> IoResult<Rc<R::File>> {
+    pub(crate) async fn open_unseen(&self, base: i64) -> IoResult<Rc<File>> {
         assert_eq!(self.partition.with(|log| log.unseen_segment()).flatten(), Some(base), "its end is known");
         self.files.open_segment(self.partition, base).await.map(|file| file.0)
     }
 
     /// Creates an empty file, or empties an existing one. It is not cached.
-    pub(crate) async fn create(&self, path: &PartitionPath) -> IoResult<R::File> {
+    pub(crate) async fn create(&self, path: &PartitionPath) -> IoResult<File> {
         let options = OpenOptions { create: true, truncate: true, ..OpenOptions::default() };
         self.files.rt.open(self.check(path), options).await
     }
@@ -245,9 +242,9 @@ impl<R: Runtime, S: Scope> WriteGuard<'_, R, S> {
     }
 }
 
-impl<R: Runtime> WriteGuard<'_, R, Flush> {
+impl WriteGuard<'_, Flush> {
     /// Returns the segment that `piece` is written to, and creates it if the piece is its first.
-    pub(crate) async fn open_for(&self, piece: &Piece) -> IoResult<Rc<R::File>> {
+    pub(crate) async fn open_for(&self, piece: &Piece) -> IoResult<Rc<File>> {
         let is_journaled = self.partition.with(|log| piece.end <= log.ends().committed.0) == Some(true);
         assert!(
             is_journaled || !self.files.states.is_valid(self.partition),
@@ -259,7 +256,7 @@ impl<R: Runtime> WriteGuard<'_, R, Flush> {
     }
 }
 
-impl<R: Runtime> WriteGuard<'_, R, Invalidated> {
+impl WriteGuard<'_, Invalidated> {
     pub(crate) fn proof(&self) -> &Invalidated {
         &self.scope
     }

@@ -63,15 +63,15 @@ impl PartitionPath {
 }
 
 /// An open file of a partition that cannot be changed through this handle. The methods are those of [`File`].
-pub(crate) struct ReadOnlyFile<R: Runtime>(Rc<R::File>);
+pub(crate) struct ReadOnlyFile(Rc<File>);
 
-impl<R: Runtime> Clone for ReadOnlyFile<R> {
+impl Clone for ReadOnlyFile {
     fn clone(&self) -> Self {
         Self(Rc::clone(&self.0))
     }
 }
 
-impl<R: Runtime> ReadOnlyFile<R> {
+impl ReadOnlyFile {
     pub(crate) fn read_at(&self, offset: u64, len: usize) -> impl Future<Output = IoResult<Bytes>> {
         self.0.read_at(offset, len)
     }
@@ -90,19 +90,19 @@ impl<R: Runtime> ReadOnlyFile<R> {
 }
 
 /// Access to the files of all partitions of a shard, with caches of open files and of indexes.
-pub(crate) struct PartitionFiles<R: Runtime> {
-    rt: R,
+pub(crate) struct PartitionFiles {
+    rt: Runtime,
     options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle<R>>,
-    lists: Rc<SegmentLists<R>>,
-    states: Rc<StateCheckpoints<R>>,
-    open: FileCache<R>,
+    lifecycle: Rc<Lifecycle>,
+    lists: Rc<SegmentLists>,
+    states: Rc<StateCheckpoints>,
+    open: FileCache,
     index_cache: RefCell<IndexCache>,
-    shared_io: SharedIo<R>,
+    shared_io: SharedIo,
 }
 
-impl<R: Runtime> PartitionFiles<R> {
-    pub(crate) fn new(common: &Common<R>, lists: &Rc<SegmentLists<R>>, states: &Rc<StateCheckpoints<R>>) -> Rc<Self> {
+impl PartitionFiles {
+    pub(crate) fn new(common: &Common, lists: &Rc<SegmentLists>, states: &Rc<StateCheckpoints>) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),
             options: Rc::clone(&common.options),
@@ -116,7 +116,7 @@ impl<R: Runtime> PartitionFiles<R> {
     }
 
     /// Returns the file at `path`, and opens it if necessary.
-    pub(crate) async fn open(&self, path: &PartitionPath) -> IoResult<ReadOnlyFile<R>> {
+    pub(crate) async fn open(&self, path: &PartitionPath) -> IoResult<ReadOnlyFile> {
         self.open.get(&self.rt, &path.0, false).await.map(ReadOnlyFile)
     }
 
@@ -259,7 +259,7 @@ impl<R: Runtime> PartitionFiles<R> {
     }
 
     /// Returns the file with the batches of a segment, and opens it if necessary.
-    pub(crate) async fn open_segment(&self, partition: &Partition, base: i64) -> IoResult<ReadOnlyFile<R>> {
+    pub(crate) async fn open_segment(&self, partition: &Partition, base: i64) -> IoResult<ReadOnlyFile> {
         self.open(&self.segment_path(partition, base, FileKind::Log)).await
     }
 }

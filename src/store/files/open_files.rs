@@ -1,6 +1,6 @@
 //! A bounded LRU cache of open segment and index files, so that `ulimit -n` does not limit the number of partitions.
 
-use coreline_io::{Disk, IoResult, OpenOptions};
+use coreline_io::{File, IoResult, OpenOptions, Runtime};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
@@ -8,8 +8,8 @@ use std::rc::Rc;
 
 /// Open files by path. An evicted file that is still in use closes when its last user drops it.
 #[derive(Debug)]
-pub(super) struct FileCache<D: Disk> {
-    inner: RefCell<Inner<D::File>>,
+pub(super) struct FileCache {
+    inner: RefCell<Inner<File>>,
     max: usize,
 }
 
@@ -23,14 +23,14 @@ struct Inner<F> {
     forgotten: u64,
 }
 
-impl<D: Disk> FileCache<D> {
+impl FileCache {
     pub(super) fn new(max: usize) -> Self {
         let inner = Inner { open: HashMap::new(), order: BTreeMap::new(), tick: 0, forgotten: 0 };
         Self { inner: RefCell::new(inner), max: max.max(1) }
     }
 
     /// Returns the file at `path`, and opens it if necessary. If it does not exist and `create` is true, creates it.
-    pub(super) async fn get(&self, disk: &D, path: &Path, create: bool) -> IoResult<Rc<D::File>> {
+    pub(super) async fn get(&self, disk: &Runtime, path: &Path, create: bool) -> IoResult<Rc<File>> {
         if let Some(file) = self.inner.borrow_mut().hit(path) {
             return Ok(file);
         }

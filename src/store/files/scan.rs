@@ -16,7 +16,7 @@ pub(crate) const SCAN_BYTES: usize = 1 << 20;
 /// Bytes that are read at once at a mark: the last batch, and usually everything after it.
 pub(crate) const MARK_READ_BYTES: usize = 64 << 10;
 
-impl<R: Runtime> PartitionFiles<R> {
+impl PartitionFiles {
     /// Reads the largest timestamp of a segment's first batch: `segment.ms` counts from it.
     pub(crate) async fn first_timestamp(&self, partition: &Partition, base: i64) -> Result<Option<i64>, StoreError> {
         let file = self.open_segment(partition, base).await.map_err(StoreError::io("open a segment"))?;
@@ -70,7 +70,7 @@ impl<R: Runtime> PartitionFiles<R> {
 
 /// Scans the segment at `base` from the position `start` on. See [`PartitionFiles::scan_on`].
 pub(crate) async fn scan_file<F: Future<Output = IoResult<Bytes>>>(
-    rt: &impl Runtime,
+    rt: &Runtime,
     read_at: impl Fn(u64, usize) -> F,
     (base, start): (i64, u64),
     mut read: Option<Bytes>,

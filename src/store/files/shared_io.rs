@@ -8,7 +8,7 @@ use crate::files::{PartitionFiles, PartitionPath};
 use crate::request_queue::RequestQueue;
 use crate::types::StoreError;
 use coreline_io::sync::{OneshotSender, oneshot};
-use coreline_io::{DirContents, File, IoError, IoResult, PickFiles, Runtime, TaskGroup};
+use coreline_io::{DirContents, File, IoError, IoResult, PickFiles, TaskGroup};
 use futures_util::{StreamExt, stream};
 use std::io;
 use std::path::PathBuf;
@@ -34,15 +34,15 @@ pub(crate) struct Unsynced<F> {
 
 /// The request queues of a store.
 #[derive(Debug)]
-pub(super) struct SharedIo<R: Runtime> {
+pub(super) struct SharedIo {
     dirs: RequestQueue<PathBuf, IoResult<DirContents>>,
     lens: RequestQueue<PathBuf, IoResult<u64>>,
-    syncs: RequestQueue<Unsynced<R::File>, Result<(), StoreError>>,
+    syncs: RequestQueue<Unsynced<File>, Result<(), StoreError>>,
     /// Syncs of the data directory, for names that have changed in it.
     names: RequestQueue<(), IoResult<()>>,
 }
 
-impl<R: Runtime> Default for SharedIo<R> {
+impl Default for SharedIo {
     fn default() -> Self {
         Self {
             dirs: RequestQueue::default(),
@@ -53,7 +53,7 @@ impl<R: Runtime> Default for SharedIo<R> {
     }
 }
 
-impl<R: Runtime> PartitionFiles<R> {
+impl PartitionFiles {
     /// Returns a directory's entries and the files in it that `pick` chooses. All callers must pass the same `pick`.
     pub(crate) async fn read_dir_together(
         self: &Rc<Self>,
@@ -93,7 +93,7 @@ impl<R: Runtime> PartitionFiles<R> {
     }
 
     /// Makes files durable that were written before the call. If that fails, the store has stopped.
-    pub(crate) async fn sync_settled(self: &Rc<Self>, unsynced: Unsynced<R::File>) -> Result<(), StoreError> {
+    pub(crate) async fn sync_settled(self: &Rc<Self>, unsynced: Unsynced<File>) -> Result<(), StoreError> {
         let (sender, receiver) = oneshot();
         self.shared_io.syncs.push(unsynced, sender);
         if self.shared_io.syncs.may_serve(1) {
@@ -130,7 +130,7 @@ impl<R: Runtime> PartitionFiles<R> {
         synced.map_err(StoreError::io("make names in the data directory durable"))
     }
 
-    async fn sync_group(&self, group: Vec<Unsynced<R::File>>, senders: Vec<OneshotSender<Result<(), StoreError>>>) {
+    async fn sync_group(&self, group: Vec<Unsynced<File>>, senders: Vec<OneshotSender<Result<(), StoreError>>>) {
         if group.len() < self.options.shared_sync_partitions {
             let syncs = stream::iter(group).map(|unsynced| self.sync_alone(unsynced));
             let results: Vec<_> = syncs.buffered(SYNCS_IN_FLIGHT).collect().await;
@@ -145,7 +145,7 @@ impl<R: Runtime> PartitionFiles<R> {
         }
     }
 
-    async fn sync_alone(&self, unsynced: Unsynced<R::File>) -> Result<(), StoreError> {
+    async fn sync_alone(&self, unsynced: Unsynced<File>) -> Result<(), StoreError> {
         let failed = |e| StoreError::io("sync what was settled")(self.lifecycle.sync_failed(e));
         for file in unsynced.files {
             file.sync_data().await.map_err(failed)?;

@@ -2,7 +2,7 @@
 //! at once, all syncs wait.
 
 use crate::types::StoreOptions;
-use coreline_io::{File, OpenOptions, Runtime};
+use coreline_io::{OpenOptions, Runtime};
 use std::path::Path;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 /// Returns how many bytes may be freed at once. Beside light clients that is half a window, because a discard can take longer
 /// than a write of the same size.
-pub(super) fn step_bytes<R: Runtime>(rt: &R, options: &StoreOptions) -> u64 {
+pub(super) fn step_bytes(rt: &Runtime, options: &StoreOptions) -> u64 {
     let window = options.disk.window(rt.now()).map(|bytes| bytes.min(options.window_bytes_max));
     window.map_or(STEP_BYTES_MAX, |bytes| (bytes as u64).div_ceil(2).min(STEP_BYTES_MAX))
 }
@@ -22,7 +22,7 @@ pub(super) fn step_bytes<R: Runtime>(rt: &R, options: &StoreOptions) -> u64 {
 ///
 /// Syncs the directory first, so that the file's new name is durable. If a power loss restored the old name, the shortened file
 /// would look like a corrupt segment.
-pub(super) async fn shrink<R: Runtime>(rt: &R, options: &StoreOptions, path: &Path) {
+pub(super) async fn shrink(rt: &Runtime, options: &StoreOptions, path: &Path) {
     let Ok(file) = rt.open(path, OpenOptions::default()).await else { return };
     // A hard link, such as one in an operator's copy, must keep its bytes. The removal frees no blocks then.
     let Ok(false) = file.has_other_names().await else { return };

@@ -7,10 +7,10 @@ use crate::files::guard::WriteGuard;
 use crate::types::StoreError;
 use coreline_formats::log::compaction::Swap;
 use coreline_formats::log::segment::{FileKind, file_name};
-use coreline_io::{DirContents, DirEntry, IoError, IoErrorKind, IoResult, Runtime};
+use coreline_io::{DirContents, DirEntry, IoError, IoErrorKind, IoResult};
 
-impl<R: Runtime> PartitionFiles<R> {
-    pub(crate) async fn rename_cleaned(&self, guard: &WriteGuard<'_, R, Invalidated>, swap: &Swap) -> IoResult<()> {
+impl PartitionFiles {
+    pub(crate) async fn rename_cleaned(&self, guard: &WriteGuard<'_, Invalidated>, swap: &Swap) -> IoResult<()> {
         let dir = &guard.dir();
         for kind in FileKind::SEGMENT {
             let path = dir.join(file_name(swap.target(), kind));
@@ -22,7 +22,7 @@ impl<R: Runtime> PartitionFiles<R> {
         Ok(())
     }
 
-    pub(crate) async fn remove_replaced(&self, guard: &WriteGuard<'_, R, Invalidated>, swap: &Swap) -> IoResult<()> {
+    pub(crate) async fn remove_replaced(&self, guard: &WriteGuard<'_, Invalidated>, swap: &Swap) -> IoResult<()> {
         let dir = &guard.dir();
         for base in &swap.replaced[1..] {
             for kind in FileKind::SEGMENT {
@@ -34,7 +34,7 @@ impl<R: Runtime> PartitionFiles<R> {
         self.sync_dir(dir).await
     }
 
-    pub(crate) async fn end_swap(&self, guard: &WriteGuard<'_, R, Invalidated>) -> IoResult<()> {
+    pub(crate) async fn end_swap(&self, guard: &WriteGuard<'_, Invalidated>) -> IoResult<()> {
         let dir = &guard.dir();
         ignore_missing(guard.remove(&dir.join(Swap::FILE)).await)?;
         self.sync_dir(dir).await
@@ -44,7 +44,7 @@ impl<R: Runtime> PartitionFiles<R> {
     /// directory's new entries if it changed any.
     pub(crate) async fn settle_compaction(
         &self,
-        guard: &WriteGuard<'_, R, Invalidated>,
+        guard: &WriteGuard<'_, Invalidated>,
         contents: &DirContents,
     ) -> Result<Option<Vec<DirEntry>>, StoreError> {
         let dir = &guard.dir();

@@ -30,17 +30,17 @@ const PAUSE_FACTOR: u32 = 3;
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// The partitions of a shard that wait for a flush, and the pace of flushes.
-pub(crate) struct FlushScheduler<R: Runtime> {
-    rt: R,
+pub(crate) struct FlushScheduler {
+    rt: Runtime,
     options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle<R>>,
+    lifecycle: Rc<Lifecycle>,
     partitions: Rc<Partitions>,
-    journal: Rc<Journal<R>>,
+    journal: Rc<Journal>,
     queue: FlushQueue,
 }
 
-impl<R: Runtime> FlushScheduler<R> {
-    pub(crate) fn new(common: &Common<R>, journal: &Rc<Journal<R>>) -> Rc<Self> {
+impl FlushScheduler {
+    pub(crate) fn new(common: &Common, journal: &Rc<Journal>) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),
             options: Rc::clone(&common.options),

@@ -17,7 +17,7 @@ use crate::flush_queue::FlushScheduler;
 use crate::flush_queue::queue::Limit;
 use crate::partition::PIECE_BYTES_MAX;
 use bytes::Bytes;
-use coreline_io::{BLOCK, Monotonic, Runtime, WriteSyncError};
+use coreline_io::{BLOCK, Monotonic, WriteSyncError};
 use futures_util::future::select;
 use std::cell::Cell;
 use std::pin::pin;
@@ -39,7 +39,7 @@ impl Drop for Waiting<'_> {
     }
 }
 
-impl<R: Runtime> FlushScheduler<R> {
+impl FlushScheduler {
     /// Lets the flushers write as fast as they can until the result is dropped.
     pub(crate) fn suspend_pacing(&self) -> Waiting<'_> {
         let pace = &self.queue.pace;

@@ -21,7 +21,7 @@ use coreline_formats::log::index::{
     OffsetEntry, TimeEntry, offset_index_is_sound, time_index_is_sound, valid_offset_index,
 };
 use coreline_formats::log::segment::FileKind;
-use coreline_io::{IoErrorKind, Runtime};
+use coreline_io::IoErrorKind;
 use std::ops::ControlFlow;
 use std::rc::Rc;
 
@@ -51,7 +51,7 @@ enum Walk {
     Lost,
 }
 
-impl<R: Runtime> Indexes<R> {
+impl Indexes {
     /// Returns the index file of a growing segment, as far as it is written.
     pub(crate) async fn growing_index(
         &self,

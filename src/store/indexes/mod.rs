@@ -22,21 +22,21 @@ use coreline_io::Runtime;
 use std::rc::Rc;
 
 /// Reads, verifies and rebuilds the indexes of segments.
-pub(crate) struct Indexes<R: Runtime> {
-    rt: R,
-    lifecycle: Rc<Lifecycle<R>>,
+pub(crate) struct Indexes {
+    rt: Runtime,
+    lifecycle: Rc<Lifecycle>,
     partitions: Rc<Partitions>,
-    damage: Rc<Damage<R>>,
-    files: Rc<PartitionFiles<R>>,
-    locks: Rc<SegmentLocks<R>>,
+    damage: Rc<Damage>,
+    files: Rc<PartitionFiles>,
+    locks: Rc<SegmentLocks>,
 }
 
-impl<R: Runtime> Indexes<R> {
+impl Indexes {
     pub(crate) fn new(
-        common: &Common<R>,
-        damage: &Rc<Damage<R>>,
-        files: &Rc<PartitionFiles<R>>,
-        locks: &Rc<SegmentLocks<R>>,
+        common: &Common,
+        damage: &Rc<Damage>,
+        files: &Rc<PartitionFiles>,
+        locks: &Rc<SegmentLocks>,
     ) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),

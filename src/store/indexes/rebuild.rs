@@ -13,14 +13,14 @@ use crate::types::StoreError;
 use coreline_formats::log::batch;
 use coreline_formats::log::batch::RecordBatchHeader;
 use coreline_formats::log::segment::FileKind;
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// Delay before a failed rebuild is tried again.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
-impl<R: Runtime> Indexes<R> {
+impl Indexes {
     /// Rebuilds the indexes of all segments that are marked for it, in a background task.
     pub(crate) fn rebuild_in_background(self: &Rc<Self>, partition: Rc<Partition>) {
         let this = self.clone();

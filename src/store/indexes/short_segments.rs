@@ -18,17 +18,13 @@ use crate::partition::Partition;
 use coreline_formats::log::index::{OffsetEntry, offset_index_is_sound, valid_offset_index};
 use coreline_formats::log::known_gaps::{GAPS_FILE, KnownGaps};
 use coreline_formats::log::segment::FileKind;
-use coreline_io::{IoErrorKind, Runtime};
+use coreline_io::IoErrorKind;
 use std::ops::Range;
 use std::rc::Rc;
 
 /// Returns the offsets that are missing at the end of the sealed segment at `base`. Returns `None` without proof, which
 /// includes files that cannot be read: their readers report those.
-pub(crate) async fn lost_offsets<R: Runtime>(
-    files: &PartitionFiles<R>,
-    partition: &Rc<Partition>,
-    base: i64,
-) -> Option<Range<i64>> {
+pub(crate) async fn lost_offsets(files: &PartitionFiles, partition: &Rc<Partition>, base: i64) -> Option<Range<i64>> {
     let segment = super::check::sealed(partition, base)?;
     let index = files.read(&files.segment_path(partition, base, FileKind::OffsetIndex)).await.unwrap_or_default();
     if !must_reach_next(files, partition, segment).await {
@@ -39,22 +35,14 @@ pub(crate) async fn lost_offsets<R: Runtime>(
 }
 
 /// Returns true if the offset index of the sealed segment at `base` proves a loss.
-pub(super) async fn index_proves_loss<R: Runtime>(
-    files: &PartitionFiles<R>,
-    partition: &Rc<Partition>,
-    base: i64,
-) -> bool {
+pub(super) async fn index_proves_loss(files: &PartitionFiles, partition: &Rc<Partition>, base: i64) -> bool {
     let Some(segment) = super::check::sealed(partition, base) else { return false };
     let index = files.read(&files.segment_path(partition, base, FileKind::OffsetIndex)).await.unwrap_or_default();
     lost_by_index(files, partition, segment, &index).await.is_some()
 }
 
 /// Returns true if nothing can explain a hole after a segment.
-async fn must_reach_next<R: Runtime>(
-    files: &PartitionFiles<R>,
-    partition: &Partition,
-    segment: super::check::Sealed,
-) -> bool {
+async fn must_reach_next(files: &PartitionFiles, partition: &Partition, segment: super::check::Sealed) -> bool {
     let is_compacted = partition.spec.borrow().config.compacted;
     if is_compacted || partition.with(|log| log.start() < segment.end) != Some(true) {
         return false;
@@ -67,8 +55,8 @@ async fn must_reach_next<R: Runtime>(
 }
 
 /// As [`lost_offsets`], if the contents of the offset index prove the loss.
-pub(super) async fn lost_by_index<R: Runtime>(
-    files: &PartitionFiles<R>,
+pub(super) async fn lost_by_index(
+    files: &PartitionFiles,
     partition: &Rc<Partition>,
     segment: super::check::Sealed,
     index: &[u8],
@@ -83,8 +71,8 @@ pub(super) async fn lost_by_index<R: Runtime>(
 }
 
 /// Returns the offset after the last batch of a segment; `None` if its end is corrupt, or it has changed meanwhile.
-async fn end_of_batches<R: Runtime>(
-    files: &PartitionFiles<R>,
+async fn end_of_batches(
+    files: &PartitionFiles,
     partition: &Rc<Partition>,
     segment: super::check::Sealed,
     index: &[u8],

@@ -16,11 +16,11 @@ use coreline_formats::log::segment::FileKind;
 use coreline_formats::log::txn_index;
 use coreline_formats::log::txn_index::{AbortedTxn, Entries, FileNote};
 use coreline_formats::log::txn_marker::read_marker;
-use coreline_io::{IoErrorKind, IoResult, Runtime};
+use coreline_io::{IoErrorKind, IoResult};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-impl<R: Runtime> Indexes<R> {
+impl Indexes {
     /// Returns the aborted transactions that overlap `from..to`. `None`: segments or their indexes changed meanwhile,
     /// and the caller must read again.
     pub(crate) async fn aborted_between(

@@ -58,7 +58,7 @@ fn path(dir: &Path) -> PathBuf {
 }
 
 /// Returns the note about the journal in `dir`, if there is one.
-pub(crate) async fn read<R: Runtime>(rt: &R, dir: &Path) -> Result<Option<NewestLap>, StoreError> {
+pub(crate) async fn read(rt: &Runtime, dir: &Path) -> Result<Option<NewestLap>, StoreError> {
     let path = path(dir);
     let bytes = match rt.read_file(&path).await {
         Ok(bytes) => bytes,
@@ -88,19 +88,19 @@ pub(crate) async fn read<R: Runtime>(rt: &R, dir: &Path) -> Result<Option<Newest
 
 /// Records that a lap begins. The note is durable when this returns. If there is no disk space to create it, the
 /// journal continues without one.
-pub(super) async fn begin<R: Runtime>(rt: &R, dir: &Path, begun: NewestLap) -> IoResult<()> {
+pub(super) async fn begin(rt: &Runtime, dir: &Path, begun: NewestLap) -> IoResult<()> {
     write(rt, &path(dir), begun).await
 }
 
 /// Records that nothing of the journal is needed any more, up to its newest lap. Writes the note even if it says so
 /// already: a killed process may have left it unsynced, and a power loss would bring back the previous one. Without
 /// disk space to create it, there is none.
-pub(crate) async fn end<R: Runtime>(rt: &R, dir: &Path, newest: Lap) -> IoResult<()> {
+pub(crate) async fn end(rt: &Runtime, dir: &Path, newest: Lap) -> IoResult<()> {
     write(rt, &path(dir), NewestLap::over(newest)).await
 }
 
 /// Removes the notes about laps that are needed. Those of clean shutdowns stay.
-pub(crate) async fn forget_needed<R: Runtime>(rt: &R, data_dir: &Path) -> IoResult<()> {
+pub(crate) async fn forget_needed(rt: &Runtime, data_dir: &Path) -> IoResult<()> {
     let notes = directory(data_dir);
     let entries = match rt.list_dir(&notes).await {
         Err(error) if error.kind == IoErrorKind::NotFound => return Ok(()),
@@ -117,9 +117,9 @@ pub(crate) async fn forget_needed<R: Runtime>(rt: &R, data_dir: &Path) -> IoResu
     rt.sync_dir(&notes).await
 }
 
-async fn write<R: Runtime>(rt: &R, path: &Path, begun: NewestLap) -> IoResult<()> {
+async fn write(rt: &Runtime, path: &Path, begun: NewestLap) -> IoResult<()> {
     match rt.open(path, OpenOptions::default()).await {
-        Ok(file) => overwrite::<R>(&file, begun).await,
+        Ok(file) => overwrite(&file, begun).await,
         Err(error) if error.kind == IoErrorKind::NotFound => make(rt, path, note(begun).to_vec()).await,
         Err(error) => Err(error),
     }
@@ -134,12 +134,12 @@ fn note(begun: NewestLap) -> Bytes {
 }
 
 /// The old and the new note differ in one sector only, so a crash leaves one of them whole.
-async fn overwrite<R: Runtime>(file: &R::File, begun: NewestLap) -> IoResult<()> {
+async fn overwrite(file: &File, begun: NewestLap) -> IoResult<()> {
     file.write_at(0, &[note(begun)]).await?;
     file.sync_data().await
 }
 
-async fn make<R: Runtime>(rt: &R, path: &Path, note: Vec<u8>) -> IoResult<()> {
+async fn make(rt: &Runtime, path: &Path, note: Vec<u8>) -> IoResult<()> {
     let directory = path.parent().expect("a file in a directory");
     let made = async {
         rt.create_dir_all(directory).await?;
@@ -158,7 +158,6 @@ async fn make<R: Runtime>(rt: &R, path: &Path, note: Vec<u8>) -> IoResult<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_io::Disk;
     use coreline_io::sim::{CrashKind, SimNode, SimOptions, SimWorld};
 
     #[test]

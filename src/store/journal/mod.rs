@@ -32,19 +32,19 @@ use coreline_formats::log::journal::{ENTRY_HEADER_LEN, Entry, FrameBuilder};
 use coreline_formats::log::recovery_time::RecoveryCosts;
 use coreline_formats::log::segment_mark::{MARK_LEN_MAX, SegmentMark};
 use coreline_io::sync::Notify;
-use coreline_io::{IoErrorKind, Runtime};
+use coreline_io::{File, IoErrorKind, Runtime};
 use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 /// The journal of one shard.
-pub(crate) struct Journal<R: Runtime> {
-    rt: R,
+pub(crate) struct Journal {
+    rt: Runtime,
     options: Rc<StoreOptions>,
     partitions: Rc<Partitions>,
     dir: PathBuf,
     file_bytes: u64,
-    state: RefCell<ring::State<R::File>>,
+    state: RefCell<ring::State<File>>,
     /// Notified when a lap is freed, when a slice is filled, and when a write finds the disk full.
     changed: Rc<Notify>,
     /// The disk has space to fill a file with zeros at once, instead of just ahead of the writer.
@@ -57,9 +57,9 @@ pub(crate) struct Journal<R: Runtime> {
     flushed: RefCell<IdMap<i64>>,
 }
 
-impl<R: Runtime> Journal<R> {
+impl Journal {
     /// Takes over the ring that recovery found. `costs` is what reading it took.
-    pub(crate) fn new(common: &Common<R>, ring: Ring, costs: RecoveryCosts) -> Rc<Self> {
+    pub(crate) fn new(common: &Common, ring: Ring, costs: RecoveryCosts) -> Rc<Self> {
         let options = Rc::clone(&common.options);
         let (wanted, least) = (options.journal_file_bytes, options.frame_bytes_max());
         let journal = Rc::new(Self {

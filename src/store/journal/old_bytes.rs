@@ -21,7 +21,7 @@
 use crate::journal::Journal;
 use bytes::Bytes;
 use coreline_formats::log::journal::Lap;
-use coreline_io::{BLOCK, File, OpenOptions, Runtime, WriteSyncError};
+use coreline_io::{BLOCK, OpenOptions, WriteSyncError};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
@@ -66,7 +66,7 @@ pub(crate) enum ErasureStep {
     NewLap,
 }
 
-impl<R: Runtime> Journal<R> {
+impl Journal {
     /// Lets all that the files hold now count as old. No slice may be under way.
     pub(crate) fn begin_erasure(&self) {
         assert_eq!(self.old.writing.get(), None, "one erasure runs at a time");

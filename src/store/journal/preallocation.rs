@@ -6,7 +6,7 @@
 use crate::journal::Journal;
 use crate::lifecycle::Lifecycle;
 use bytes::Bytes;
-use coreline_io::{File, OpenOptions, Runtime, WriteSyncError};
+use coreline_io::{File, OpenOptions, WriteSyncError};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -17,11 +17,11 @@ const FREE_JOURNALS_MIN: u64 = 16;
 /// The size of one write, in writes of the zero-fill. A client that is already there may have to wait for one.
 const SLICES_PER_WRITE: u64 = 4;
 
-impl<R: Runtime> Journal<R> {
+impl Journal {
     /// Creates the files that the ring lacks. Returns once they are complete, or the store closes.
     pub(crate) async fn preallocate(
         self: &Rc<Self>,
-        lifecycle: &Lifecycle<R>,
+        lifecycle: &Lifecycle,
         failed: impl FnOnce(WriteSyncError) + 'static,
     ) -> Result<(), WriteSyncError> {
         self.rt.sleep(BEGINS_AFTER).await;
@@ -49,7 +49,7 @@ impl<R: Runtime> Journal<R> {
         self.rt.free_bytes(&self.dir).await.is_ok_and(|free| free >= needed)
     }
 
-    async fn write_zeros(&self, file: &R::File, lifecycle: &Lifecycle<R>) -> Result<(), WriteSyncError> {
+    async fn write_zeros(&self, file: &File, lifecycle: &Lifecycle) -> Result<(), WriteSyncError> {
         let slice = (self.options.journal_fill_bytes * SLICES_PER_WRITE).min(self.file_bytes) as usize;
         let zeros = Bytes::from(vec![0; slice]);
         for at in (0..self.file_bytes).step_by(slice).take_while(|_| lifecycle.is_open()) {

@@ -4,12 +4,11 @@
 use crate::journal::Journal;
 use crate::partition::Log;
 use coreline_formats::log::recovery_time::Remains;
-use coreline_io::Runtime;
 
 /// An estimate looks at so many partitions at most: a group commit waits for it.
 const SAMPLE_MAX: usize = 2048;
 
-impl<R: Runtime> Journal<R> {
+impl Journal {
     /// Returns what a restart would have to recover if the process died now.
     pub(crate) fn remains(&self) -> Remains {
         let unknown = self.partitions.estimate_count(SAMPLE_MAX, |partition| {

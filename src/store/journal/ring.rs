@@ -185,12 +185,12 @@ pub(crate) fn parse_file_name(name: &str) -> Option<usize> {
     if digits.len() == 6 && digits.bytes().all(|b| b.is_ascii_digit()) { digits.parse().ok() } else { None }
 }
 
-impl<R: Runtime> Journal<R> {
+impl Journal {
     pub(super) fn path(&self, index: usize) -> PathBuf {
         self.dir.join(file_name(index))
     }
 
-    fn current(&self) -> Option<Rc<Current<R::File>>> {
+    fn current(&self) -> Option<Rc<Current<File>>> {
         self.state.borrow().current.clone()
     }
 
@@ -269,7 +269,7 @@ impl<R: Runtime> Journal<R> {
     }
 
     /// Returns true if the current lap must end, or the disk had no space for its last frame and another file is free.
-    fn ends_early(&self, current: &Current<R::File>) -> bool {
+    fn ends_early(&self, current: &Current<File>) -> bool {
         current.must_end.get()
             || current.was_refused.get() && current.sequence.get() > 0 && !self.state.borrow().free.is_empty()
     }
@@ -349,7 +349,7 @@ impl<R: Runtime> Journal<R> {
 
     /// Gives a file of `size` bytes its full length, durably. Returns the length that no crash can take from it: 0 if the
     /// disk is too full even for that, so that frames have to extend the file.
-    async fn extend(&self, index: usize, file: &R::File, size: u64) -> IoResult<u64> {
+    async fn extend(&self, index: usize, file: &File, size: u64) -> IoResult<u64> {
         let is_extended = self.state.borrow().extended.contains(&index);
         let result = if is_extended { Ok(()) } else { file.truncate(size.max(self.file_bytes)).await };
         let has_length = match result {
@@ -433,7 +433,7 @@ impl<R: Runtime> Journal<R> {
     /// If the sync fails, the process must end, even if that was for lack of space, as it may be on btrfs or a
     /// thin-provisioned volume. A power loss might bring the frame back, beside batches with the same offsets that went
     /// directly to a segment. And with `durability=written`, the sync covers frames that are acknowledged already.
-    async fn void(&self, current: &Current<R::File>) -> Result<(), WriteSyncError> {
+    async fn void(&self, current: &Current<File>) -> Result<(), WriteSyncError> {
         let zeros = Bytes::from_static(&[0; BLOCK]);
         match current.plain.write_at(current.position.get(), &[zeros]).await {
             Err(error) if error.kind != IoErrorKind::StorageFull => Err(WriteSyncError::Write(error)),
@@ -446,7 +446,7 @@ impl<R: Runtime> Journal<R> {
         }
     }
 
-    async fn write_at_end(&self, current: &Current<R::File>, frame: &Bytes, sync: bool) -> Result<(), WriteSyncError> {
+    async fn write_at_end(&self, current: &Current<File>, frame: &Bytes, sync: bool) -> Result<(), WriteSyncError> {
         let position = current.position.get();
         let (end, frame) = (position + frame.len() as u64, std::slice::from_ref(frame));
         assert!(end <= self.file_bytes, "a frame ends at {end}, in a file of {} bytes", self.file_bytes);
@@ -482,7 +482,7 @@ impl<R: Runtime> Journal<R> {
 
     /// Waits for a sync of zeros that has overlapped one of frames. The kernel reports an error of an open file only once, so that
     /// sync may get the error that has cost the frames.
-    async fn confirm_sync(&self, current: &Current<R::File>) -> IoResult<()> {
+    async fn confirm_sync(&self, current: &Current<File>) -> IoResult<()> {
         while current.fill_sync.get() == FillSync::UnderWay {
             self.changed.notified().await;
         }
@@ -494,7 +494,7 @@ impl<R: Runtime> Journal<R> {
         }
     }
 
-    async fn wait_for_fill(&self, current: &Current<R::File>, end: u64) {
+    async fn wait_for_fill(&self, current: &Current<File>, end: u64) {
         while current.filling.get().is_some_and(|from| from < end) {
             self.changed.notified().await;
         }
@@ -520,13 +520,13 @@ impl<R: Runtime> Journal<R> {
         }));
     }
 
-    fn wants_fill(&self, current: &Current<R::File>) -> bool {
+    fn wants_fill(&self, current: &Current<File>) -> bool {
         let filled = current.filled.get();
         let ahead = current.position.get() + self.options.journal_fill_bytes * FILL_AHEAD_SLICES;
         !current.closed.get() && filled < self.file_bytes && (filled < ahead || self.fills_whole_files.get())
     }
 
-    async fn fill(&self, current: &Current<R::File>) -> Result<(), WriteSyncError> {
+    async fn fill(&self, current: &Current<File>) -> Result<(), WriteSyncError> {
         let slice = self.options.journal_fill_bytes.min(self.file_bytes);
         let zeros = Bytes::from(vec![0; slice as usize]);
         while self.wants_fill(current) {
@@ -674,7 +674,7 @@ impl<R: Runtime> Journal<R> {
 }
 
 /// Creates the journal's directory and makes its name durable.
-pub(crate) async fn make_dir<R: Runtime>(rt: &R, options: &StoreOptions) -> Result<PathBuf, StoreError> {
+pub(crate) async fn make_dir(rt: &Runtime, options: &StoreOptions) -> Result<PathBuf, StoreError> {
     let dir = journal_dir(options);
     rt.create_dir_all(&dir).await.map_err(StoreError::io("make the journal's directory"))?;
     let parent = options.data_dir.join("journal");

@@ -29,19 +29,19 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 /// Serves the reads of a shard, from memory or from segments.
-pub(crate) struct Reader<R: Runtime> {
-    rt: R,
-    lifecycle: Rc<Lifecycle<R>>,
+pub(crate) struct Reader {
+    rt: Runtime,
+    lifecycle: Rc<Lifecycle>,
     partitions: Rc<Partitions>,
     counters: Rc<Counters>,
-    damage: Rc<Damage<R>>,
-    cache: Rc<BatchCache<R>>,
-    files: Rc<PartitionFiles<R>>,
-    indexes: Rc<Indexes<R>>,
-    commits: Rc<Committer<R>>,
-    loader: Rc<Loader<R>>,
+    damage: Rc<Damage>,
+    cache: Rc<BatchCache>,
+    files: Rc<PartitionFiles>,
+    indexes: Rc<Indexes>,
+    commits: Rc<Committer>,
+    loader: Rc<Loader>,
     options: Rc<StoreOptions>,
-    budget: Rc<ReadBudget<R>>,
+    budget: Rc<ReadBudget>,
     pieces: RefCell<PieceCache>,
     /// The tasks that read ahead. The first one holds the only permit.
     ahead_line: Rc<Semaphore>,
@@ -52,15 +52,15 @@ pub(crate) struct Reader<R: Runtime> {
     failures_logged: RefCell<IdMap<Monotonic>>,
 }
 
-impl<R: Runtime> Reader<R> {
+impl Reader {
     pub(crate) fn new(
-        common: &Common<R>,
-        damage: &Rc<Damage<R>>,
-        cache: &Rc<BatchCache<R>>,
-        files: &Rc<PartitionFiles<R>>,
-        indexes: &Rc<Indexes<R>>,
-        commits: &Rc<Committer<R>>,
-        loader: &Rc<Loader<R>>,
+        common: &Common,
+        damage: &Rc<Damage>,
+        cache: &Rc<BatchCache>,
+        files: &Rc<PartitionFiles>,
+        indexes: &Rc<Indexes>,
+        commits: &Rc<Committer>,
+        loader: &Rc<Loader>,
     ) -> Rc<Self> {
         let mut pieces = PieceCache::default();
         pieces.limit = upkeep::limit_min(&common.options);

@@ -13,7 +13,6 @@ use coreline_formats::log::batch;
 use coreline_formats::log::batch::RecordBatchHeader;
 use coreline_formats::log::index::{TIME_ENTRY_LEN, TimeEntry};
 use coreline_formats::log::segment::FileKind;
-use coreline_io::Runtime;
 use std::rc::Rc;
 
 const SEARCH_BYTES: usize = 512 << 10;
@@ -28,7 +27,7 @@ struct Times {
     pending: Option<(u64, Vec<u8>, Option<TimeEntry>)>,
 }
 
-impl<R: Runtime> Reader<R> {
+impl Reader {
     pub(crate) async fn list_offset(
         self: &Rc<Self>,
         id: PartitionId,

@@ -25,7 +25,6 @@ use coreline_formats::log::index::OffsetEntry;
 use coreline_formats::log::known_gaps::GAPS_FILE;
 use coreline_formats::log::segment::FileKind;
 use coreline_formats::log::txn_index::AbortedTxn;
-use coreline_io::Runtime;
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::rc::Rc;
@@ -196,7 +195,7 @@ impl Rope {
     }
 }
 
-impl<R: Runtime> Reader<R> {
+impl Reader {
     /// See [`crate::PartitionLog::read_local`].
     ///
     /// Compaction leaves batches without records, perhaps as the last ones of a segment, where a read ends. Some
@@ -426,7 +425,7 @@ impl<R: Runtime> Reader<R> {
     async fn find_batches(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
-        source: &Source<'_, R>,
+        source: &Source<'_>,
         path: &PartitionPath,
         found: &mut SegmentScan,
         waits: &DiskWaits,
@@ -513,7 +512,7 @@ impl<R: Runtime> Reader<R> {
     /// Reads until the rope holds `want` bytes or the segment ends. Reads several pieces at a time.
     async fn read_more(
         self: &Rc<Self>,
-        source: &Source<'_, R>,
+        source: &Source<'_>,
         found: &mut SegmentScan,
         want: usize,
         waits: &DiskWaits,

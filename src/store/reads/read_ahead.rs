@@ -8,7 +8,6 @@ use crate::reads::shared_reads::{Source, group_of};
 use crate::types::ReadRequest;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::batch;
-use coreline_io::Runtime;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -46,7 +45,7 @@ fn cold_part(partition: &Partition, request: &ReadRequest) -> Option<ColdRead> {
     })?
 }
 
-impl<R: Runtime> Reader<R> {
+impl Reader {
     pub(super) fn pace(&self, cold: &ColdRead, request: &ReadRequest) -> Pace {
         let request_bytes = (request.max_bytes.saturating_add(batch::HEADER_LEN) as u64).min(AHEAD_BYTES_MAX);
         let last = self.pieces.borrow().cursors.at(cold.generation, request.offset.0);
@@ -114,7 +113,7 @@ impl<R: Runtime> Reader<R> {
         cold: &'a ColdRead,
         request: &'a ReadRequest,
         pace: Pace,
-    ) -> Option<Source<'a, R>> {
+    ) -> Option<Source<'a>> {
         cold_part(partition, request).filter(|now| now.generation == cold.generation && self.lifecycle.is_open())?;
         let file = self.files.open_segment(partition, cold.segment).await.ok()?;
         Some(Source { cold, request, file, piece_bytes: pace.piece_bytes() })

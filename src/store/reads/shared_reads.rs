@@ -9,7 +9,7 @@ use crate::reads::Reader;
 use crate::reads::piece_cache::{Extent, Piece};
 use crate::types::{Isolation, ReadError, ReadRequest, read_failed};
 use bytes::Bytes;
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use std::cell::Cell;
 use std::ops::Range;
 use std::rc::Rc;
@@ -25,10 +25,10 @@ pub struct DiskWaits {
 }
 
 /// A segment, as one request reads it.
-pub(super) struct Source<'a, R: Runtime> {
+pub(super) struct Source<'a> {
     pub(super) cold: &'a ColdRead,
     pub(super) request: &'a ReadRequest,
-    pub(super) file: ReadOnlyFile<R>,
+    pub(super) file: ReadOnlyFile,
     /// The size of pieces that suits the reader.
     pub(super) piece_bytes: u64,
 }
@@ -38,14 +38,14 @@ pub(super) fn group_of(request: &ReadRequest) -> TaskGroup {
     if request.isolation == Isolation::Replica { TaskGroup::Replication } else { TaskGroup::Requests }
 }
 
-impl<R: Runtime> Reader<R> {
+impl Reader {
     /// Plans the first piece that is missing of `wanted`.
     pub(super) fn plan_piece(&self, cold: &ColdRead, wanted: Range<u64>, piece_bytes: u64) -> Option<Extent> {
         self.pieces.borrow().plan(cold, wanted, piece_bytes, self.budget.window())
     }
 
     /// Returns the piece with the first byte of `wanted`, and begins to read it if nobody has.
-    pub(super) fn piece_at(self: &Rc<Self>, source: &Source<'_, R>, wanted: Range<u64>) -> Rc<Piece> {
+    pub(super) fn piece_at(self: &Rc<Self>, source: &Source<'_>, wanted: Range<u64>) -> Rc<Piece> {
         let known = self.pieces.borrow().get(source.cold, wanted.start);
         let piece = known.unwrap_or_else(|| {
             let extent = self.plan_piece(source.cold, wanted, source.piece_bytes);
@@ -70,12 +70,7 @@ impl<R: Runtime> Reader<R> {
         piece.result.get().expect("it is set before the notification").clone()
     }
 
-    pub(super) fn begin_read(
-        self: &Rc<Self>,
-        source: &Source<'_, R>,
-        extent: Extent,
-        grant: Option<Grant<R>>,
-    ) -> Rc<Piece> {
+    pub(super) fn begin_read(self: &Rc<Self>, source: &Source<'_>, extent: Extent, grant: Option<Grant>) -> Rc<Piece> {
         let (piece, charge) = self.pieces.borrow_mut().insert(extent, self.rt.now());
         let (this, file, reading) = (Rc::clone(self), source.file.clone(), Rc::clone(&piece));
         drop(self.rt.spawn(group_of(source.request), "cold read", async move {

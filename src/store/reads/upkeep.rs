@@ -4,7 +4,7 @@
 use crate::reads::Reader;
 use crate::reads::piece_cache::Key;
 use crate::types::StoreOptions;
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub(super) fn limit_min(options: &StoreOptions) -> usize {
     (options.unflushed_bytes_max / 2).clamp(256 << 10, 64 << 20)
 }
 
-impl<R: Runtime> Reader<R> {
+impl Reader {
     pub(super) fn start_upkeep(self: &Rc<Self>) {
         if self.has_upkeep.replace(true) {
             return;

@@ -29,11 +29,7 @@ pub(crate) struct CleanMark {
 ///
 /// Without the mark, the laps up to `newest` would count again. So the note that they are over comes first: that of an older
 /// version does not name them.
-pub(super) async fn take_clean_mark<R: Runtime>(
-    rt: &R,
-    dir: &Path,
-    newest: Lap,
-) -> Result<Option<CleanMark>, StoreError> {
+pub(super) async fn take_clean_mark(rt: &Runtime, dir: &Path, newest: Lap) -> Result<Option<CleanMark>, StoreError> {
     let path = dir.join(CLEAN_FILE);
     let text = match rt.read_file(&path).await {
         Ok(text) => Some(text),
@@ -82,7 +78,7 @@ impl CleanMark {
 
 /// Writes the clean mark: the journal holds nothing that is needed, and `mark` says which segments cannot be trusted
 /// yet. The note that outlives the mark comes first, because it has space also on a full disk.
-pub(crate) async fn write_clean<R: Runtime>(rt: &R, dir: &Path, mark: CleanMark) -> Result<(), StoreError> {
+pub(crate) async fn write_clean(rt: &Runtime, dir: &Path, mark: CleanMark) -> Result<(), StoreError> {
     last_lap::end(rt, dir, mark.lap).await.map_err(StoreError::io("note that the journal is not needed"))?;
     let written = rt.write_file_atomic(&dir.join(CLEAN_FILE), mark.encode().as_bytes()).await;
     written.map_err(StoreError::io("write the clean shutdown marker"))

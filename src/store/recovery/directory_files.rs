@@ -17,7 +17,7 @@ use coreline_formats::log::producer_state::ProducerStates;
 use coreline_formats::log::segment::{FileKind, file_name, parse_file_name};
 use coreline_formats::log::txn_index::FileNote;
 use coreline_formats::log::{batch, partition_metadata};
-use coreline_io::{DirContents, DirEntry, IoErrorKind, Runtime};
+use coreline_io::{DirContents, DirEntry, IoErrorKind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -53,7 +53,7 @@ impl Listing {
     }
 }
 
-impl<R: Runtime> Loader<R> {
+impl Loader {
     /// Returns the topic that the directory belongs to, which may be an earlier one with the same name. `None` if the
     /// file with its id is missing or corrupt.
     pub(super) async fn read_topic_id(

@@ -10,10 +10,10 @@ use crate::types::Role;
 use bytes::Bytes;
 use coreline_formats::log::partition_state::PartitionState;
 use coreline_formats::log::segment::FileKind;
-use coreline_io::{DirContents, Runtime};
+use coreline_io::DirContents;
 use std::rc::Rc;
 
-impl<R: Runtime> Loader<R> {
+impl Loader {
     /// Returns the log according to its state. `None` if there is no state, if its newest segment is missing or truncated,
     /// or if the journal does not continue where the state ends. A state can be used only once.
     pub(super) async fn log_from_checkpoint(self: &Rc<Self>, partition: &Partition) -> Option<OnDisk> {

@@ -16,10 +16,10 @@ use crate::types::StoreError;
 use coreline_formats::log::index::{OFFSET_ENTRY_LEN, OffsetEntry};
 use coreline_formats::log::known_gaps::{GAPS_FILE, KnownGaps, are_neighbours};
 use coreline_formats::log::segment::{FileKind, file_name};
-use coreline_io::{DirContents, Runtime};
+use coreline_io::DirContents;
 use std::rc::Rc;
 
-impl<R: Runtime> Loader<R> {
+impl Loader {
     /// Refuses a log with a hole after `start` that nothing explains.
     pub(super) async fn check_holes(
         &self,

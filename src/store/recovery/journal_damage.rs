@@ -33,7 +33,7 @@ const SEARCH_BYTES: usize = 4 << 20;
 
 /// Checks that no shard's journal is missing completely. Checks all shards, because `crate::LogStore::drain_journals`
 /// handles only the directories that exist.
-pub(super) async fn check_directories<R: Runtime>(rt: &R, options: &StoreOptions) -> Result<(), StoreError> {
+pub(super) async fn check_directories(rt: &Runtime, options: &StoreOptions) -> Result<(), StoreError> {
     let root = options.data_dir.join("journal");
     let noted = shards_in(rt, &last_lap::directory(&options.data_dir)).await?;
     let there = if noted.is_empty() { BTreeSet::new() } else { shards_in(rt, &root).await? };
@@ -50,7 +50,7 @@ pub(super) async fn check_directories<R: Runtime>(rt: &R, options: &StoreOptions
     Ok(())
 }
 
-async fn shards_in<R: Runtime>(rt: &R, dir: &Path) -> Result<BTreeSet<String>, StoreError> {
+async fn shards_in(rt: &Runtime, dir: &Path) -> Result<BTreeSet<String>, StoreError> {
     let entries = match rt.list_dir(dir).await {
         Ok(entries) => entries,
         Err(error) if error.kind == IoErrorKind::NotFound => return Ok(BTreeSet::new()),
@@ -79,7 +79,7 @@ pub(super) struct Noted {
 /// [ torn ][ 6 ][ 7 ]     the crash came while the first frame of 8 was written
 /// [ 8 ]     [ 7 ]        6 is missing
 /// ```
-pub(super) async fn check_ring<R: Runtime>(rt: &R, dir: &Path, found: &[RingFile]) -> Result<Noted, StoreError> {
+pub(super) async fn check_ring(rt: &Runtime, dir: &Path, found: &[RingFile]) -> Result<Noted, StoreError> {
     let Some(begun) = last_lap::read(rt, dir).await? else { return Ok(Noted::default()) };
     if begun.is_over() {
         // An older version, which writes no note, may have begun other laps since.
@@ -121,7 +121,7 @@ fn truncated(dir: &Path, found: &[RingFile], begun: last_lap::NewestLap) -> Opti
 }
 
 /// Describes a missing lap: the first frame in its file is corrupt, or the file is missing.
-async fn gone<R: Runtime>(rt: &R, dir: &Path, found: &[RingFile], lap: u64) -> String {
+async fn gone(rt: &Runtime, dir: &Path, found: &[RingFile], lap: u64) -> String {
     for file in found.iter().filter(|file| file.lap.is_none()) {
         let path = dir.join(file_name(file.file));
         let part = rt.read_file(&path).await.ok().and_then(|bytes| LapPart::read(&bytes.into()));
@@ -136,8 +136,8 @@ async fn gone<R: Runtime>(rt: &R, dir: &Path, found: &[RingFile], lap: u64) -> S
 }
 
 /// Describes the corruption if the newest lap is missing. `None` if a crash may have torn its first frame.
-async fn newest_gone<R: Runtime>(
-    rt: &R,
+async fn newest_gone(
+    rt: &Runtime,
     dir: &Path,
     found: &[RingFile],
     begun: last_lap::NewestLap,
@@ -147,7 +147,7 @@ async fn newest_gone<R: Runtime>(
         return Ok(Some(format!("{}: missing, but the newest lap was started in it", path.display())));
     }
     let file = super::journal_replay::open(rt, dir, begun.file).await?;
-    let later = later_frame::<R>(&file, BLOCK as u64, begun.lap, 0).await?;
+    let later = later_frame(&file, BLOCK as u64, begun.lap, 0).await?;
     Ok(later.map(|(at, _)| {
         format!(
             "{}: corrupt at byte 0: the first frame of lap {} is invalid, but the frame at byte {at} is intact",
@@ -158,10 +158,10 @@ async fn newest_gone<R: Runtime>(
 }
 
 /// Checks that nothing durable follows the valid part of a lap, which has `frames` frames and ends at byte `whole`.
-pub(super) async fn check_end<R: Runtime>(
-    rt: &R,
+pub(super) async fn check_end(
+    rt: &Runtime,
     dir: &Path,
-    file: &R::File,
+    file: &File,
     (number, lap): (usize, Lap),
     (whole, frames): (u64, u64),
     end: End,
@@ -171,7 +171,7 @@ pub(super) async fn check_end<R: Runtime>(
             format!("the next lap was started after {all} frames had been written")
         }
         End::Recorded(_) => return Ok(()),
-        End::Newest => match later_frame::<R>(file, whole, lap, frames).await? {
+        End::Newest => match later_frame(file, whole, lap, frames).await? {
             Some((at, header)) => {
                 format!("frame {} at byte {at} is intact, and was written after this frame was synced", header.sequence)
             }
@@ -185,8 +185,8 @@ pub(super) async fn check_end<R: Runtime>(
 }
 
 /// Finds a valid frame of `lap`, at `from` or later, that says that frame `sequence` was durable.
-async fn later_frame<R: Runtime>(
-    file: &R::File,
+async fn later_frame(
+    file: &File,
     from: u64,
     lap: Lap,
     sequence: u64,
@@ -210,7 +210,7 @@ async fn later_frame<R: Runtime>(
 }
 
 /// Returns the readable part of the node's metadata, so that an error message can name topics.
-async fn read_image<R: Runtime>(rt: &R, data_dir: &Path) -> ClusterImage {
+async fn read_image(rt: &Runtime, data_dir: &Path) -> ClusterImage {
     let directory = data_dir.join(METADATA_DIRECTORY);
     let snapshot = rt.read_file(&directory.join(SNAPSHOT)).await.ok().map(bytes::Bytes::from);
     let index = snapshot.clone().and_then(|bytes| decode_snapshot(bytes).ok()).map_or(0, |s| s.index);
@@ -220,7 +220,7 @@ async fn read_image<R: Runtime>(rt: &R, data_dir: &Path) -> ClusterImage {
 
 /// Creates the error that refuses to start. It says what is corrupt, which records are lost as far as known, and what
 /// to do.
-async fn refused<R: Runtime>(rt: &R, dir: &Path, what: String) -> StoreError {
+async fn refused(rt: &Runtime, dir: &Path, what: String) -> StoreError {
     let mut laps = Vec::new();
     for entry in rt.list_dir(dir).await.unwrap_or_default() {
         if parse_file_name(&entry.name).is_some()

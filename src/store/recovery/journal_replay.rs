@@ -60,8 +60,8 @@ struct FlushProofs<'a> {
 }
 
 /// Reads the journal of `options.shard`. `state_end` returns the offset at which the state checkpoint of a partition ends.
-pub(crate) async fn replay<R: Runtime>(
-    rt: &R,
+pub(crate) async fn replay(
+    rt: &Runtime,
     options: &StoreOptions,
     state_end: &dyn Fn(PartitionId) -> Option<i64>,
 ) -> Result<Replay, StoreError> {
@@ -106,14 +106,14 @@ pub(crate) async fn replay<R: Runtime>(
     Ok(Replay { ring, contents: JournalContents::new(in_frames, unsettled), costs, is_clean: clean })
 }
 
-pub(super) async fn open<R: Runtime>(rt: &R, dir: &Path, file: usize) -> Result<R::File, StoreError> {
+pub(super) async fn open(rt: &Runtime, dir: &Path, file: usize) -> Result<File, StoreError> {
     rt.open(&dir.join(file_name(file)), OpenOptions::default()).await.map_err(StoreError::io("open the journal"))
 }
 
-async fn first_frame<R: Runtime>(rt: &R, dir: &Path, number: usize) -> Result<RingFile, StoreError> {
+async fn first_frame(rt: &Runtime, dir: &Path, number: usize) -> Result<RingFile, StoreError> {
     let file = open(rt, dir, number).await?;
     let bytes = file.size().await.map_err(StoreError::io("read the journal"))?;
-    let mut reader = FrameReader::<R>::new(&file);
+    let mut reader = FrameReader::new(&file);
     let first = reader.next(None).await?.filter(|(header, _)| header.sequence == 0);
     let Some((header, entries)) = first else {
         return Ok(RingFile { file: number, bytes, lap: None, live_from: None, frames_before: None });
@@ -155,8 +155,8 @@ struct LapRead {
 ///
 /// If a lap has a successor, its last sync succeeded before the successor began. The newest lap may contain frames
 /// whose sync failed: they are readable, but a new sync would not cover them. So they are written again first.
-async fn read_lap<R: Runtime>(
-    rt: &R,
+async fn read_lap(
+    rt: &Runtime,
     dir: &Path,
     (number, lap): (usize, Lap),
     end: End,
@@ -164,7 +164,7 @@ async fn read_lap<R: Runtime>(
     found: &mut ReplayedEntries,
 ) -> Result<LapRead, StoreError> {
     let file = open(rt, dir, number).await?;
-    let mut reader = FrameReader::<R>::new(&file);
+    let mut reader = FrameReader::new(&file);
     let mut live: IdMap<Live> = IdMap::default();
     let (mut sequence, mut whole) = (0, 0);
     while let Some((_, entries)) = reader.next(Some((lap, sequence))).await? {

@@ -20,9 +20,8 @@ use bytes::Bytes;
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_formats::log::batch;
 use coreline_formats::log::journal::Entry;
-use coreline_io::Runtime;
 
-impl<R: Runtime> Loader<R> {
+impl Loader {
     /// Returns true if the files lack records that are not deleted, and that the batches in memory may have followed.
     pub(super) fn needs_left_out(&self, partition: &Partition, on_disk: &OnDisk) -> bool {
         let is_needed = |recovered: &Recovered| {
@@ -118,7 +117,7 @@ impl<R: Runtime> Loader<R> {
         &self,
         id: PartitionId,
         batches: &[(i64, i64, Bytes)],
-        file: &mut NewFile<R>,
+        file: &mut NewFile,
     ) -> Result<(), StoreError> {
         let mut rest = batches.iter().peekable();
         if batches.iter().any(|(_, _, bytes)| is_header_only(bytes)) {
@@ -171,7 +170,7 @@ impl<R: Runtime> Loader<R> {
         let Some(oldest) = self.journal.oldest_lap_of(id) else { return Ok(()) };
         for lap in self.contents.laps().iter().filter(|lap| oldest <= lap.lap) {
             let file = open(&self.rt, self.journal.dir(), lap.file).await?;
-            let mut reader = FrameReader::<R>::new(&file);
+            let mut reader = FrameReader::new(&file);
             for sequence in 0..lap.frames {
                 let Some((_, entries)) = reader.next(Some((lap.lap, sequence))).await? else {
                     let message =

@@ -20,7 +20,7 @@ use coreline_formats::log::checked_lines::has_checksum;
 use coreline_formats::log::producer_state::ExpiryStep;
 use coreline_formats::log::segment::FileKind;
 use coreline_formats::log::txn_index::decode_notes;
-use coreline_io::{DirContents, IoError, IoErrorKind, IoResult, Runtime, TaskGroup};
+use coreline_io::{DirContents, IoError, IoErrorKind, IoResult, TaskGroup};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ pub(super) struct OnDisk {
     pub(super) producers_to: i64,
 }
 
-impl<R: Runtime> Loader<R> {
+impl Loader {
     /// Returns the partition, and loads it if necessary.
     pub(crate) async fn loaded(self: &Rc<Self>, id: PartitionId) -> Result<Rc<Partition>, ReadError> {
         let partition = self.partitions.get_active(id).ok_or_else(|| self.partitions.unknown_partition(id))?;
@@ -296,7 +296,7 @@ impl<R: Runtime> Loader<R> {
     pub(super) async fn write_guard<'a>(
         &'a self,
         partition: &'a Rc<Partition>,
-    ) -> Result<WriteGuard<'a, R, Invalidated>, StoreError> {
+    ) -> Result<WriteGuard<'a, Invalidated>, StoreError> {
         let guard = match self.files.invalidate(partition).await {
             // Only a loaded log can delete its records.
             Err(full) if full.kind == IoErrorKind::StorageFull => {
@@ -420,7 +420,7 @@ impl<R: Runtime> Loader<R> {
 
     async fn load_segments(
         self: &Rc<Self>,
-        guard: &WriteGuard<'_, R, Invalidated>,
+        guard: &WriteGuard<'_, Invalidated>,
         partition: &Rc<Partition>,
     ) -> Result<OnDisk, StoreError> {
         if !partition.is_kept_aside() {

@@ -16,7 +16,7 @@ use coreline_formats::log::producer_state::ProducerStates;
 use coreline_formats::log::segment::{FileKind, file_name, scan};
 use coreline_formats::log::segment_mark::SegmentMark;
 use coreline_formats::log::txn_index::{AbortedTxn, FileNote};
-use coreline_io::{DirContents, Runtime};
+use coreline_io::DirContents;
 use std::ops::ControlFlow;
 use std::rc::Rc;
 
@@ -120,7 +120,7 @@ impl LogEndScan {
     }
 }
 
-impl<R: Runtime> Loader<R> {
+impl Loader {
     /// Finds the end of the log: scans from the newest snapshot or index entry, whichever is earlier. Returns the log,
     /// the number of bytes of the last segment that are known to be synced, and the offset of the snapshot that was
     /// used (0 without one).

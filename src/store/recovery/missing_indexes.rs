@@ -5,10 +5,9 @@ use crate::recovery::Loader;
 use crate::recovery::directory_files::Listing;
 use crate::types::StoreError;
 use coreline_formats::log::segment::FileKind;
-use coreline_io::Runtime;
 use std::rc::Rc;
 
-impl<R: Runtime> Loader<R> {
+impl Loader {
     /// Rebuilds missing offset and time indexes, and missing or corrupt transaction indexes, of sealed segments. Leaves
     /// the offset and time indexes of large segments for after the load ([`Listing::rebuild_later`]).
     pub(super) async fn rebuild_indexes(

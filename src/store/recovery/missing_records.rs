@@ -28,10 +28,9 @@ use crate::recovery::journal_contents::Recovered;
 use crate::recovery::load::OnDisk;
 use crate::types::{Role, StoreError};
 use coreline_formats::log::segment::{FileKind, file_name};
-use coreline_io::Runtime;
 use std::ops::Range;
 
-impl<R: Runtime> Loader<R> {
+impl Loader {
     /// Refuses a log that lacks acknowledged records. The journal's part is not added to it yet.
     pub(super) fn check_records(&self, partition: &Partition, on_disk: &OnDisk) -> Result<(), StoreError> {
         let (mut in_segments, start) = (on_disk.log.end(), on_disk.start);

@@ -6,9 +6,9 @@ use crate::recovery::Loader;
 use crate::types::StoreError;
 use coreline_formats::log::partition_state::segment_list::Found;
 use coreline_formats::log::rewrite_number::UNCHECKED_LEN;
-use coreline_io::{DirContents, Runtime};
+use coreline_io::DirContents;
 
-impl<R: Runtime> Loader<R> {
+impl Loader {
     /// Refuses a partition whose directory is missing or lacks a listed segment. `start` is the log start offset,
     /// `bases` are the base offsets of the segments that were found. Returns the offset that the log must reach at
     /// least, for [`Self::check_end`].

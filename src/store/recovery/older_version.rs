@@ -19,7 +19,7 @@ use std::path::Path;
 ///
 /// # Errors
 /// An I/O error. Then some of the notes may still count.
-pub async fn remove_outdated_notes<R: Runtime>(rt: &R, data_dir: &Path) -> IoResult<()> {
+pub async fn remove_outdated_notes(rt: &Runtime, data_dir: &Path) -> IoResult<()> {
     remove_lists(rt, data_dir).await?;
     last_lap::forget_needed(rt, data_dir).await?;
     rt.sync_dir(data_dir).await

@@ -17,7 +17,7 @@ const BOOT_FILE: &str = "boot-id";
 ///
 /// # Errors
 /// An I/O error. Then nothing is known.
-pub async fn may_lack_unsynced<R: Runtime>(rt: &R, data_dir: &Path) -> IoResult<bool> {
+pub async fn may_lack_unsynced(rt: &Runtime, data_dir: &Path) -> IoResult<bool> {
     let journal = data_dir.join("journal");
     let boot = rt.boot_id();
     match rt.read_file(&journal.join(BOOT_FILE)).await {
@@ -44,7 +44,7 @@ pub async fn may_lack_unsynced<R: Runtime>(rt: &R, data_dir: &Path) -> IoResult<
 ///
 /// # Errors
 /// An I/O error. Then the next startup may count as one after a power loss.
-pub async fn note_start_of_machine<R: Runtime>(rt: &R, data_dir: &Path) -> IoResult<()> {
+pub async fn note_start_of_machine(rt: &Runtime, data_dir: &Path) -> IoResult<()> {
     let journal = data_dir.join("journal");
     rt.create_dir_all(&journal).await?;
     rt.sync_dir(data_dir).await?;

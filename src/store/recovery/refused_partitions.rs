@@ -43,15 +43,15 @@ const DAMAGED: &str = ".damaged";
 const BORDER: Entry = Entry::LiveFrom { lap: LAP, frames_before: None };
 
 /// The file of a partition while it is written, under another name.
-pub(super) struct NewFile<R: Runtime> {
+pub(super) struct NewFile {
     id: PartitionId,
-    file: R::File,
+    file: File,
     frames: FileBuilder,
     /// The bytes that are written.
     len: u64,
 }
 
-impl<R: Runtime> NewFile<R> {
+impl NewFile {
     /// Adds a batch that takes the offsets from `base_offset` on.
     pub(super) async fn push(&mut self, base_offset: Offset, bytes: Bytes) -> Result<(), StoreError> {
         self.frames.push(&Entry::Batches { partition: self.id, base_offset, bytes });
@@ -70,11 +70,11 @@ fn unwritable() -> impl FnOnce(IoError) -> StoreError {
 }
 
 /// The files with the journal records of partitions that cannot be loaded.
-pub(crate) struct RefusedRecords<R: Runtime> {
-    rt: R,
+pub(crate) struct RefusedRecords {
+    rt: Runtime,
     options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle<R>>,
-    files: Rc<PartitionFiles<R>>,
+    lifecycle: Rc<Lifecycle>,
+    files: Rc<PartitionFiles>,
     contents: Rc<JournalContents>,
     /// The names of the files, of all shards.
     names: RefCell<BTreeSet<String>>,
@@ -82,10 +82,10 @@ pub(crate) struct RefusedRecords<R: Runtime> {
     earlier: RefCell<BTreeSet<PartitionId>>,
 }
 
-impl<R: Runtime> RefusedRecords<R> {
+impl RefusedRecords {
     pub(crate) fn new(
-        common: &Common<R>,
-        files: &Rc<PartitionFiles<R>>,
+        common: &Common,
+        files: &Rc<PartitionFiles>,
         contents: &Rc<JournalContents>,
         names: BTreeSet<String>,
     ) -> Rc<Self> {
@@ -113,7 +113,7 @@ impl<R: Runtime> RefusedRecords<R> {
     }
 
     /// Begins a new file for a partition. It counts once it is [kept](Self::keep).
-    pub(super) async fn create(&self, id: PartitionId, log_start: Option<i64>) -> Result<NewFile<R>, StoreError> {
+    pub(super) async fn create(&self, id: PartitionId, log_start: Option<i64>) -> Result<NewFile, StoreError> {
         let created = async {
             self.rt.create_dir_all(&self.dir()).await?;
             self.rt.sync_dir(&self.options.data_dir.join("journal")).await?;
@@ -130,7 +130,7 @@ impl<R: Runtime> RefusedRecords<R> {
     }
 
     /// Makes a file durable, in the place of the partition's earlier one.
-    pub(super) async fn keep(&self, new: NewFile<R>) -> Result<(), StoreError> {
+    pub(super) async fn keep(&self, new: NewFile) -> Result<(), StoreError> {
         let NewFile { id, file, mut frames, len } = new;
         frames.push(&BORDER);
         let (rest, _) = frames.finish();
@@ -234,7 +234,7 @@ impl<R: Runtime> RefusedRecords<R> {
     ) -> Result<bool, StoreError> {
         let unreadable = || StoreError::io("read the partition's part of the journal");
         let file = self.rt.open(&self.path(id), OpenOptions::default()).await.map_err(unreadable())?;
-        let mut reader = FrameReader::<R>::new(&file);
+        let mut reader = FrameReader::new(&file);
         let (mut sequence, mut end, mut borders) = (0, 0, 0);
         while let Some((_, entries)) = reader.next(Some((LAP, sequence))).await? {
             sequence += 1;
@@ -350,7 +350,7 @@ fn file_name(id: PartitionId) -> String {
 }
 
 /// Lists the files of refused partitions, for all shards. `journal` is the journal directory of any shard.
-pub(crate) async fn list_refused<R: Runtime>(rt: &R, journal: &Path) -> Result<BTreeSet<String>, StoreError> {
+pub(crate) async fn list_refused(rt: &Runtime, journal: &Path) -> Result<BTreeSet<String>, StoreError> {
     match rt.list_dir(&journal.with_file_name(DIRECTORY)).await {
         Ok(entries) => Ok(entries.into_iter().map(|e| e.name).collect()),
         Err(error) if error.kind == IoErrorKind::NotFound => Ok(BTreeSet::new()),

@@ -19,9 +19,8 @@ use crate::types::StoreError;
 use bytes::Bytes;
 use coreline_formats::log::batch;
 use coreline_formats::log::segment_mark::SegmentMark;
-use coreline_io::Runtime;
 
-impl<R: Runtime> Loader<R> {
+impl Loader {
     /// Returns the mark of the last segment, which begins at `base`, with the offset where the mark ends, and the
     /// segment's bytes from the mark's last batch on. `None` if no mark can be used. `whole` is the whole segment, if
     /// it is in memory.

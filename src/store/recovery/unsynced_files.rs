@@ -26,7 +26,7 @@ use crate::recovery::journal_contents::Recovered;
 use crate::types::StoreError;
 use bytes::Bytes;
 use coreline_formats::log::segment::{FileKind, file_name};
-use coreline_io::{BLOCK, DirContents, File, IoError, IoErrorKind, IoResult, Runtime};
+use coreline_io::{BLOCK, DirContents, File, IoError, IoErrorKind, IoResult};
 use std::rc::Rc;
 
 static ZEROS: [u8; BLOCK] = [0; BLOCK];
@@ -34,7 +34,7 @@ static ZEROS: [u8; BLOCK] = [0; BLOCK];
 /// A file, the position from which it must be written again, and its end if that is known.
 pub(crate) type Part = (String, u64, Option<u64>);
 
-impl<R: Runtime> Loader<R> {
+impl Loader {
     /// Makes everything durable that the scan has accepted, names included. The first `synced` bytes of the last
     /// segment are durable already. `contents` is the directory as the load found it.
     pub(super) async fn settle(
@@ -69,13 +69,13 @@ impl<R: Runtime> Loader<R> {
     /// must never follow new ones. Returns the file, which the caller must sync.
     async fn settle_file(
         &self,
-        guard: &WriteGuard<'_, R, Invalidated>,
+        guard: &WriteGuard<'_, Invalidated>,
         partition: &Partition,
         name: &str,
         from: u64,
         to: Option<u64>,
         contents: &DirContents,
-    ) -> IoResult<Option<Rc<R::File>>> {
+    ) -> IoResult<Option<Rc<File>>> {
         let file = match guard.open(&guard.dir().join(name), false).await {
             Ok(file) => file,
             Err(error) if error.kind == IoErrorKind::NotFound && to.is_none() => return Ok(None),

@@ -18,13 +18,13 @@ use crate::types::{ReadError, not_leader, read_failed, store_failed};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_formats::protocol::topic_name::{DAMAGED_SUFFIX, STRAY_SUFFIX};
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use std::rc::Rc;
 
 /// The released target of these log messages.
 const LOGGER: &str = "coreline_store::replicas::damaged";
 
-impl<R: Runtime> Replicas<R> {
+impl Replicas {
     /// See [`crate::PartitionLog::give_up_damaged`].
     pub(crate) fn give_up_damaged(&self, id: PartitionId, is_given_up: bool) {
         if !is_given_up && self.partitions.get_active(id).is_some_and(|partition| partition.is_ready()) {

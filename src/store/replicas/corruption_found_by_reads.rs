@@ -19,7 +19,7 @@ use crate::replicas::{Replicas, check_follows};
 use crate::types::{ReadError, StoreError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
-use coreline_io::{IoErrorKind, Runtime, TaskGroup};
+use coreline_io::{IoErrorKind, TaskGroup};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ const STUCK_FOR: Duration = Duration::from_secs(600);
 /// Why a log that was in use is given up.
 pub(super) const UNREADABLE: &str = "some of its records cannot be read";
 
-impl<R: Runtime> Replicas<R> {
+impl Replicas {
     /// See [`crate::LogStore::look_into_failed_read`].
     pub(crate) async fn look_into_failed_read(
         self: &Rc<Self>,

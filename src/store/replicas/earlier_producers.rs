@@ -15,10 +15,10 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::producer_state::ProducerStates;
 use coreline_formats::log::segment::FileKind;
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use std::rc::Rc;
 
-impl<R: Runtime> Replicas<R> {
+impl Replicas {
     /// See [`crate::PartitionLog::lacks_producers`].
     pub(crate) fn lacks_producers(&self, id: PartitionId) -> bool {
         self.partitions.get_active(id).and_then(|partition| partition.with(|log| lacks_producers(log))).unwrap_or(false)

@@ -12,8 +12,8 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::batch;
 use coreline_formats::log::batch::{BatchError, RecordBatchHeader};
+use coreline_io::Monotonic;
 use coreline_io::sync::{OneshotReceiver, oneshot};
-use coreline_io::{Monotonic, Runtime};
 use std::rc::Rc;
 
 /// The batches of one fetch in the log, on their way to be committed.
@@ -32,7 +32,7 @@ struct Added {
     bytes: usize,
 }
 
-impl<R: Runtime> Replicas<R> {
+impl Replicas {
     /// See [`crate::PartitionLog::receive_fetched`].
     pub(crate) async fn receive_fetched(
         self: Rc<Self>,

@@ -22,7 +22,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::journal::Entry;
 use coreline_formats::log::journal::salvage::LogEnd;
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use std::rc::Rc;
 
 /// How to truncate a log.
@@ -38,7 +38,7 @@ enum Cut {
     All,
 }
 
-impl<R: Runtime> Replicas<R> {
+impl Replicas {
     /// See [`crate::PartitionLog::committed_end`].
     pub(crate) async fn committed_end(self: &Rc<Self>, id: PartitionId) -> Result<(Offset, LeaderEpoch), ReadError> {
         let partition = self.loader.loaded(id).await?;

@@ -20,7 +20,7 @@ use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::journal::Entry;
 use coreline_formats::log::segment::FileKind;
 use coreline_formats::protocol::topic_name::OUTDATED_SUFFIX;
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use std::path::PathBuf;
 use std::rc::Rc;
 
@@ -32,7 +32,7 @@ pub(super) enum OldFiles {
     SetAside,
 }
 
-impl<R: Runtime> Replicas<R> {
+impl Replicas {
     /// See [`crate::PartitionLog::follow_log_start`].
     pub(crate) async fn follow_log_start(
         self: &Rc<Self>,

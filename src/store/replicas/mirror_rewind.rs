@@ -6,7 +6,7 @@ use crate::replicas::{Diverged, Replicas};
 use crate::types::{ReadError, Role, not_leader};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -17,7 +17,7 @@ fn check_leads_mirrored(partition: &Partition, leader_epoch: LeaderEpoch) -> Res
     if is_right { Ok(()) } else { Err(not_leader().into()) }
 }
 
-impl<R: Runtime> Replicas<R> {
+impl Replicas {
     /// Returns the offsets that a rewind to `to` removes. The caller has the turn.
     async fn surplus(&self, partition: &Rc<Partition>, to: Offset) -> Result<Range<Offset>, ReadError> {
         self.loader.load(partition).await?;

@@ -16,10 +16,10 @@ use crate::replicas::{Replicas, check_follows};
 use crate::types::{ReadError, not_leader, read_failed};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::compaction::{CleanerCheckpoint, FollowerLog};
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use std::rc::Rc;
 
-impl<R: Runtime> Replicas<R> {
+impl Replicas {
     /// See [`crate::PartitionLog::removed_end`].
     pub(crate) async fn removed_end(self: &Rc<Self>, id: PartitionId) -> Result<Offset, ReadError> {
         let partition = self.partitions.get_active(id).ok_or_else(not_leader)?;

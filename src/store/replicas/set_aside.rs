@@ -16,7 +16,6 @@ use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::batch;
 use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_formats::protocol::topic_name::{TRUNCATED_SUFFIX, directory_aside};
-use coreline_io::Runtime;
 use std::path::PathBuf;
 use std::rc::Rc;
 
@@ -32,7 +31,7 @@ pub(super) struct SetAside {
     pub(super) end: Offset,
 }
 
-impl<R: Runtime> Replicas<R> {
+impl Replicas {
     /// Copies the batches from `from` on. The caller has the turn of the partition, which must keep its role in
     /// `leader_epoch`. Fails if a batch cannot be read.
     pub(super) async fn copy_aside(

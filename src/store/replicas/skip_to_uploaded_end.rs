@@ -12,11 +12,11 @@ use crate::retention::tiered::check_leads;
 use crate::types::{ReadError, read_failed};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::journal::Entry;
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use std::ops::Range;
 use std::rc::Rc;
 
-impl<R: Runtime> Replicas<R> {
+impl Replicas {
     /// See [`crate::PartitionLog::skip_uploaded`].
     pub(crate) async fn skip_uploaded(
         self: &Rc<Self>,

@@ -6,13 +6,12 @@ use crate::reads::read::with_ends;
 use crate::types::{EndOffsets, PartitionSpec, ReadError, Role, not_leader, read_failed, store_failed};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId};
-use coreline_io::Runtime;
 use std::rc::Rc;
 
 /// An active segment of this size is rolled if all its records are deleted, so that it can go. Kafka Streams deletes a few at a time.
 pub(super) const ROLL_BYTES_MIN: u64 = 1 << 20;
 
-impl<R: Runtime> Retention<R> {
+impl Retention {
     /// Moves the log start offset for DeleteRecords. As in Kafka, an offset before the log start offset is not an
     /// error.
     pub(crate) async fn delete_records(self: &Rc<Self>, id: PartitionId, to: Offset) -> Result<Offset, ReadError> {

@@ -70,23 +70,23 @@ const INTERVAL_WITHOUT_SPACE: Duration = Duration::from_secs(5);
 const URGENT_FOR: Duration = Duration::from_secs(30);
 
 /// Deletes the old segments of a shard, and moves log start offsets.
-pub(crate) struct Retention<R: Runtime> {
-    rt: R,
+pub(crate) struct Retention {
+    rt: Runtime,
     options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle<R>>,
+    lifecycle: Rc<Lifecycle>,
     partitions: Rc<Partitions>,
     counters: Rc<Counters>,
     reserve: Rc<Reserve>,
     cleaner_queue: Rc<CleanerQueue>,
-    states: Rc<StateCheckpoints<R>>,
-    files: Rc<PartitionFiles<R>>,
-    flush_queue: Rc<FlushScheduler<R>>,
-    locks: Rc<SegmentLocks<R>>,
-    indexes: Rc<Indexes<R>>,
-    removals: Rc<Removals<R>>,
-    segments: Rc<SegmentWriter<R>>,
-    commits: Rc<Committer<R>>,
-    loader: Rc<Loader<R>>,
+    states: Rc<StateCheckpoints>,
+    files: Rc<PartitionFiles>,
+    flush_queue: Rc<FlushScheduler>,
+    locks: Rc<SegmentLocks>,
+    indexes: Rc<Indexes>,
+    removals: Rc<Removals>,
+    segments: Rc<SegmentWriter>,
+    commits: Rc<Committer>,
+    loader: Rc<Loader>,
     untimed: UntimedSegments,
     failing: FailingPartitions,
     is_in_doubt: OnceCell<DoubtHook>,
@@ -98,21 +98,21 @@ pub(crate) struct Retention<R: Runtime> {
     pub(crate) producer_check_interval: Cell<Duration>,
 }
 
-impl<R: Runtime> Retention<R> {
+impl Retention {
     #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
     pub(crate) fn new(
-        common: &Common<R>,
+        common: &Common,
         reserve: &Rc<Reserve>,
         cleaner_queue: &Rc<CleanerQueue>,
-        states: &Rc<StateCheckpoints<R>>,
-        files: &Rc<PartitionFiles<R>>,
-        flush_queue: &Rc<FlushScheduler<R>>,
-        locks: &Rc<SegmentLocks<R>>,
-        indexes: &Rc<Indexes<R>>,
-        removals: &Rc<Removals<R>>,
-        segments: &Rc<SegmentWriter<R>>,
-        commits: &Rc<Committer<R>>,
-        loader: &Rc<Loader<R>>,
+        states: &Rc<StateCheckpoints>,
+        files: &Rc<PartitionFiles>,
+        flush_queue: &Rc<FlushScheduler>,
+        locks: &Rc<SegmentLocks>,
+        indexes: &Rc<Indexes>,
+        removals: &Rc<Removals>,
+        segments: &Rc<SegmentWriter>,
+        commits: &Rc<Committer>,
+        loader: &Rc<Loader>,
     ) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),
@@ -358,7 +358,7 @@ impl<R: Runtime> Retention<R> {
     /// Takes the segments before the log start offset out of the log, and renames their files. Returns the new names.
     async fn rename_dead_segments(
         &self,
-        guard: &WriteGuard<'_, R, Invalidated>,
+        guard: &WriteGuard<'_, Invalidated>,
         partition: &Partition,
     ) -> Vec<PartitionPath> {
         let dead = partition.with(|log| log.take_dead_segments(self.partitions.next_generation())).unwrap_or_default();

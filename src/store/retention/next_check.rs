@@ -5,12 +5,12 @@ use crate::file_names::DELETED_FILE_SUFFIX;
 use crate::partition::Partition;
 use crate::types::StoreError;
 use coreline_formats::log::segment::{FileKind, parse_file_name};
-use coreline_io::{DirContents, IoErrorKind, Runtime};
+use coreline_io::{DirContents, IoErrorKind};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-impl<R: Runtime> Retention<R> {
+impl Retention {
     /// Returns the time (wall clock, milliseconds) before which nothing of a partition that is not loaded can be
     /// deleted.
     pub(super) async fn next_due_ms(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<i64, StoreError> {

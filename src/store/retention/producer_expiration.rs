@@ -9,14 +9,13 @@ use crate::partition::Log;
 use crate::retention::Retention;
 use coreline_formats::ids::{PartitionId, ProducerId};
 use coreline_formats::log::producer_state::ExpiryStep;
-use coreline_io::Runtime;
 use std::time::Duration;
 
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 /// Producers checked in one step, which takes some tens of microseconds.
 const AT_A_TIME: usize = 500;
 
-impl<R: Runtime> Retention<R> {
+impl Retention {
     /// Removes expired producers and transaction verifications from all loaded partitions.
     pub(super) async fn expire_producers(&self) {
         let expiration_ms = self.options.producer_id_expiration_ms;

@@ -7,10 +7,9 @@ use crate::retention::{Retention, facts, is_rebuilding, plan_for};
 use crate::types::{ReadError, Role, not_leader, read_failed, store_failed};
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_formats::log::retention::{LocalFacts, Plan, Policy};
-use coreline_io::Runtime;
 use std::rc::Rc;
 
-impl<R: Runtime> Retention<R> {
+impl Retention {
     /// See [`crate::PartitionLog::local_facts`].
     pub(crate) async fn local_facts(
         self: &Rc<Self>,

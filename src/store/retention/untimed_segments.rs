@@ -7,7 +7,7 @@ use crate::retention::Retention;
 use crate::types::StoreError;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::retention::SegmentFacts;
-use coreline_io::{Monotonic, Runtime};
+use coreline_io::Monotonic;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
@@ -44,7 +44,7 @@ impl UntimedSegments {
     }
 }
 
-impl<R: Runtime> Retention<R> {
+impl Retention {
     /// Adds the modification time of a segment's file to `times`. Returns false if the segment is gone.
     pub(super) async fn read_file_time(
         &self,

@@ -11,10 +11,10 @@ use crate::partition::Partition;
 use crate::types::StoreError;
 use coreline_formats::log::retention::Policy;
 use coreline_formats::log::segment::FileKind;
-use coreline_io::{IoErrorKind, IoResult, Runtime};
+use coreline_io::{IoErrorKind, IoResult};
 use std::rc::Rc;
 
-impl<R: Runtime> Retention<R> {
+impl Retention {
     /// A follower with a full disk frees nothing until its leader deletes a segment, and an active one does not expire while it grows.
     pub(super) fn close_overdue(&self, partition: &Partition, policy: Policy) {
         let Policy { deletes: true, retention_ms, retention_bytes } = policy else { return };
@@ -78,7 +78,7 @@ impl<R: Runtime> Retention<R> {
     /// and that of the indexes of those records: the reserve may be gone, and nothing else may ever free this disk.
     async fn save_producers(
         &self,
-        guard: &WriteGuard<'_, R, Invalidated>,
+        guard: &WriteGuard<'_, Invalidated>,
         partition: &Rc<Partition>,
         offset: i64,
         snapshot: &[u8],

@@ -19,12 +19,12 @@ use crate::segments::SegmentWriter;
 use bytes::Bytes;
 use coreline_formats::log::log_start;
 use coreline_formats::log::segment::{FileKind, file_name};
-use coreline_io::{BLOCK, File, IoError, IoErrorKind, IoResult, Runtime, WriteSyncError};
+use coreline_io::{BLOCK, File, IoError, IoErrorKind, IoResult, WriteSyncError};
 use std::rc::Rc;
 
 static ZEROS: [u8; BLOCK] = [0; BLOCK];
 
-impl<R: Runtime> SegmentWriter<R> {
+impl SegmentWriter {
     /// Writes batches to segments up to `limit`. If `sync` is true, they are durable when this returns. After any error
     /// but a full disk, the store has stopped.
     pub(crate) async fn write_out(
@@ -125,7 +125,7 @@ impl<R: Runtime> SegmentWriter<R> {
     /// Writes a piece of a write up to `limit`. With `sync` it may be durable afterwards.
     async fn write_piece(
         self: &Rc<Self>,
-        guard: &WriteGuard<'_, R, Flush>,
+        guard: &WriteGuard<'_, Flush>,
         partition: &Rc<Partition>,
         piece: Piece,
         limit: Limit,
@@ -195,7 +195,7 @@ impl<R: Runtime> SegmentWriter<R> {
 
     /// Reserves the disk space of a whole new segment if the topic sets `preallocate`. If that fails, the segment takes
     /// space as it grows, and a write fails only when the disk is really full.
-    async fn preallocate(&self, partition: &Partition, file: &R::File) {
+    async fn preallocate(&self, partition: &Partition, file: &File) {
         let config = partition.spec.borrow().config.clone();
         if config.preallocate
             && let Err(error) = file.reserve(config.segment_bytes).await
@@ -207,7 +207,7 @@ impl<R: Runtime> SegmentWriter<R> {
 
     /// Reads the bytes of the last, incomplete block of the segment. The next write covers whole blocks and repeats
     /// them.
-    async fn read_prefix(&self, file: &R::File, piece: &Piece) -> IoResult<Bytes> {
+    async fn read_prefix(&self, file: &File, piece: &Piece) -> IoResult<Bytes> {
         let at = piece.position - piece.prefix_len() as u64;
         let bytes = file.read_at(at, piece.prefix_len()).await?;
         if bytes.len() != piece.prefix_len() {

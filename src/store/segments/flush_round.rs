@@ -18,7 +18,7 @@ use crate::lifecycle::StoreState;
 use crate::partition::Partition;
 use crate::segments::SegmentWriter;
 use coreline_formats::log::segment::FileKind;
-use coreline_io::{IoError, IoErrorKind, IoResult, Runtime};
+use coreline_io::{IoError, IoErrorKind, IoResult};
 use futures_util::{StreamExt, stream};
 use std::io;
 use std::rc::Rc;
@@ -28,7 +28,7 @@ const WRITES_IN_FLIGHT: usize = 16;
 /// A sync takes about as long as a write of this size.
 const SYNC_BYTES: u64 = 1 << 20;
 
-impl<R: Runtime> SegmentWriter<R> {
+impl SegmentWriter {
     /// Flushes partitions together, and returns the result of each. The caller must hold their segments locks.
     pub(crate) async fn flush_locked(self: &Rc<Self>, taken: &[Rc<Partition>]) -> Vec<Result<(), Rc<IoError>>> {
         let all_failed = |error: IoError| vec![Err(Rc::new(error)); taken.len()];

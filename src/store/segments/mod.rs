@@ -31,38 +31,38 @@ use coreline_io::Runtime;
 use std::rc::Rc;
 
 /// Writes the segments of loaded partitions, with their indexes, producer snapshots and small files.
-pub(crate) struct SegmentWriter<R: Runtime> {
-    rt: R,
+pub(crate) struct SegmentWriter {
+    rt: Runtime,
     options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle<R>>,
+    lifecycle: Rc<Lifecycle>,
     partitions: Rc<Partitions>,
     counters: Rc<Counters>,
     reserve: Rc<Reserve>,
     cleaner_queue: Rc<CleanerQueue>,
-    cache: Rc<BatchCache<R>>,
-    journal: Rc<Journal<R>>,
-    lists: Rc<SegmentLists<R>>,
-    states: Rc<StateCheckpoints<R>>,
-    files: Rc<PartitionFiles<R>>,
-    flush_queue: Rc<FlushScheduler<R>>,
-    locks: Rc<SegmentLocks<R>>,
-    indexes: Rc<Indexes<R>>,
+    cache: Rc<BatchCache>,
+    journal: Rc<Journal>,
+    lists: Rc<SegmentLists>,
+    states: Rc<StateCheckpoints>,
+    files: Rc<PartitionFiles>,
+    flush_queue: Rc<FlushScheduler>,
+    locks: Rc<SegmentLocks>,
+    indexes: Rc<Indexes>,
 }
 
-impl<R: Runtime> SegmentWriter<R> {
+impl SegmentWriter {
     #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
     pub(crate) fn new(
-        common: &Common<R>,
+        common: &Common,
         reserve: &Rc<Reserve>,
         cleaner_queue: &Rc<CleanerQueue>,
-        cache: &Rc<BatchCache<R>>,
-        journal: &Rc<Journal<R>>,
-        lists: &Rc<SegmentLists<R>>,
-        states: &Rc<StateCheckpoints<R>>,
-        files: &Rc<PartitionFiles<R>>,
-        flush_queue: &Rc<FlushScheduler<R>>,
-        locks: &Rc<SegmentLocks<R>>,
-        indexes: &Rc<Indexes<R>>,
+        cache: &Rc<BatchCache>,
+        journal: &Rc<Journal>,
+        lists: &Rc<SegmentLists>,
+        states: &Rc<StateCheckpoints>,
+        files: &Rc<PartitionFiles>,
+        flush_queue: &Rc<FlushScheduler>,
+        locks: &Rc<SegmentLocks>,
+        indexes: &Rc<Indexes>,
     ) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),

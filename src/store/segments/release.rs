@@ -2,7 +2,7 @@
 
 use crate::partition::Partition;
 use crate::segments::SegmentWriter;
-use coreline_io::{IoErrorKind, IoResult, Runtime};
+use coreline_io::{IoErrorKind, IoResult};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use std::time::Duration;
 const CHECKPOINTS_AT_A_TIME: usize = 256;
 const CHECKPOINT_PAUSE: Duration = Duration::from_millis(10);
 
-impl<R: Runtime> SegmentWriter<R> {
+impl SegmentWriter {
     /// Writes the states of partitions, then lets the journal free their synced records. The caller must hold their
     /// segments locks. `writes_new` is false if other changes of the files will follow: then no state is
     /// written.

@@ -7,10 +7,10 @@ use crate::segments::SegmentWriter;
 use bytes::Bytes;
 use coreline_formats::log::known_gaps::GAPS_FILE;
 use coreline_formats::log::segment::FileKind;
-use coreline_io::{File, IoErrorKind, IoResult, Runtime, TaskGroup};
+use coreline_io::{IoErrorKind, IoResult, TaskGroup};
 use std::rc::Rc;
 
-impl<R: Runtime> SegmentWriter<R> {
+impl SegmentWriter {
     /// Rolls the active segment if the log ends at `end` and is synced up to there. Returns false if not.
     pub(crate) async fn roll_at(self: &Rc<Self>, partition: &Rc<Partition>, end: i64) -> IoResult<bool> {
         let (this, partition) = (Rc::clone(self), Rc::clone(partition));

@@ -30,9 +30,9 @@ struct Directory {
 impl StartupReads {
     /// Returns the contents of `dir` for a shard: the result of `read`, or of another shard's. A shard must call this
     /// before it writes to the directory.
-    pub(crate) async fn get<R: Runtime, T: Any + Send + Sync>(
+    pub(crate) async fn get<T: Any + Send + Sync>(
         &self,
-        rt: &R,
+        rt: &Runtime,
         (dir, shard): (&Path, u16),
         read: impl Future<Output = T>,
     ) -> Arc<T> {
@@ -88,7 +88,6 @@ impl<T> Unclaimed<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_io::Clock;
     use coreline_io::sim::{SimOptions, SimWorld};
     use futures_util::future::join_all;
     use std::cell::Cell;

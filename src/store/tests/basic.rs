@@ -7,7 +7,6 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::batch;
 use coreline_formats::log::log_config::{Durability, LogConfig, TimestampType};
-use coreline_io::Clock;
 use coreline_io::sim::{CrashKind, SimNode, SimOptions, SimWorld};
 use futures_util::FutureExt;
 use std::cell::RefCell;

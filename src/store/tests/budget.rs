@@ -4,8 +4,8 @@
 use super::harness::*;
 use crate::*;
 use coreline_formats::log::log_config::{Durability, LogConfig};
+use coreline_io::BLOCK;
 use coreline_io::sim::{DiskOp, SimNode};
-use coreline_io::{BLOCK, Clock};
 use futures_util::future::{join_all, select};
 use std::pin::pin;
 use std::time::Duration;

@@ -5,7 +5,6 @@ use crate::cache::flushed_batches::CACHE_SMALL;
 use crate::*;
 use bytes::Bytes;
 use coreline_formats::ids::Offset;
-use coreline_io::Clock;
 use coreline_io::sim::SimNode;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;

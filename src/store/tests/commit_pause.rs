@@ -2,7 +2,6 @@
 
 use super::harness::*;
 use crate::*;
-use coreline_io::Clock;
 use coreline_io::sim::{SimNode, SimOptions, SimWorld};
 use futures_util::future::join_all;
 use std::time::Duration;

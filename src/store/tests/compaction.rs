@@ -12,8 +12,8 @@ use coreline_formats::log::batch::{self, BatchBuilder, Compression};
 use coreline_formats::log::compaction::Swap;
 use coreline_formats::log::compression::decompress;
 use coreline_formats::log::log_config::{LogConfig, Ratio};
-use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimRng, SimRuntime, SimWorld, run_seeds};
-use coreline_io::{Clock, TaskGroup, Tasks};
+use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimRng, SimWorld, run_seeds};
+use coreline_io::{Runtime, TaskGroup};
 use futures_util::future::{Either, select};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -296,7 +296,7 @@ fn entries(bytes: &[u8]) -> Vec<(i64, Entry)> {
 
 /// A task of the node that works on one partition.
 struct Client {
-    rt: SimRuntime,
+    rt: Runtime,
     store: Store,
     models: Rc<RefCell<Vec<Model>>>,
     rng: SimRng,

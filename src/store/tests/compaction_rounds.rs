@@ -20,8 +20,8 @@ use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use coreline_formats::log::batch::{self, BatchBuilder};
 use coreline_formats::log::log_config::{LogConfig, Ratio};
 use coreline_formats::log::txn_marker::read_marker;
-use coreline_io::Clock;
-use coreline_io::sim::{CrashKind, SimNode, SimRng, SimRuntime, SimWorld, run_seeds};
+use coreline_io::Runtime;
+use coreline_io::sim::{CrashKind, SimNode, SimRng, SimWorld, run_seeds};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -163,7 +163,7 @@ fn assert_same_end(found: &View, expected: &View, who: &str) {
 
 struct Run {
     node: SimNode,
-    rt: SimRuntime,
+    rt: Runtime,
     rng: SimRng,
     config: LogConfig,
     options: CleanerOptions,

@@ -9,7 +9,6 @@ use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use coreline_formats::log::batch::{self, BatchBuilder, Compression};
 use coreline_formats::log::compression::Compressor;
 use coreline_formats::log::log_config::{Encoding, LogConfig, TimestampType};
-use coreline_io::sim::SimRuntime;
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::rc::Rc;
@@ -35,7 +34,7 @@ fn stored_as(codec: Option<Compression>) -> Arc<LogConfig> {
     Arc::new(LogConfig { compression, ..small_config() })
 }
 
-async fn codecs_of(store: &Rc<LogStore<SimRuntime>>) -> BTreeSet<String> {
+async fn codecs_of(store: &Rc<LogStore>) -> BTreeSet<String> {
     let result = store.log(id(0)).read_local(request(0, 1 << 20)).await.expect("readable");
     let bytes = result.records.concat();
     let codec = |(header, _): (batch::RecordBatchHeader, _)| format!("{:?}", header.compression().expect("known"));
@@ -59,7 +58,7 @@ fn whatever_takes_long_appends_keep_their_order() {
                 let sent = numbered(number, CODECS[rng.index(5)], 8 + rng.index(3000));
                 answers.push(store.append(id(0), sent, LOCAL));
                 if rng.one_in(4) {
-                    coreline_io::Tasks::yield_now(&node.runtime()).await;
+                    node.runtime().yield_now().await;
                 }
             }
             for (number, answer) in answers.into_iter().enumerate() {

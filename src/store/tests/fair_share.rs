@@ -3,7 +3,6 @@
 use super::harness::*;
 use crate::*;
 use coreline_formats::log::log_config::LogConfig;
-use coreline_io::Clock;
 use coreline_io::sim::{DiskFaults, DiskOp, SimNode, SimOptions, SimWorld};
 use futures_util::future::{join, join_all};
 use futures_util::{FutureExt, poll};

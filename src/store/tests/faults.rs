@@ -10,8 +10,8 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use coreline_formats::log::batch::{self, BatchBuilder};
 use coreline_formats::log::log_config::{Durability, LogConfig, Ratio};
-use coreline_io::sim::{CrashKind, DiskFaults, DiskOp, SimNode, SimRuntime, run_seeds};
-use coreline_io::{Clock, TaskGroup, Tasks};
+use coreline_io::sim::{CrashKind, DiskFaults, DiskOp, SimNode, run_seeds};
+use coreline_io::{Runtime, TaskGroup};
 use futures_util::future::join_all;
 use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
@@ -226,7 +226,7 @@ impl FullDisk {
         open_assigned(node, options, (0..3).map(|n| spec(n, epoch, config(n)))).await
     }
 
-    async fn client(self: Rc<Self>, rt: SimRuntime, n: u32) {
+    async fn client(self: Rc<Self>, rt: Runtime, n: u32) {
         let mut number = 0_u64;
         while !self.stop.get() {
             let mut builder = BatchBuilder::default().producer(ProducerId(7), ProducerEpoch(number as i16), 0);

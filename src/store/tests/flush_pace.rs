@@ -7,7 +7,7 @@ use crate::*;
 use coreline_formats::ids::Offset;
 use coreline_formats::log::log_config::{Durability, LogConfig};
 use coreline_io::sim::{DiskOp, SimNode};
-use coreline_io::{BLOCK, TaskGroup, Tasks};
+use coreline_io::{BLOCK, TaskGroup};
 use futures_util::future::join_all;
 use std::rc::Rc;
 use std::time::Duration;

@@ -6,8 +6,8 @@ use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, Pr
 use coreline_formats::log::batch::{self, BatchBuilder};
 use coreline_formats::log::log_config::LogConfig;
 use coreline_formats::log::segment::{FileKind, parse_file_name};
-use coreline_io::sim::{CrashKind, SimNode, SimOptions, SimRng, SimRuntime, SimWorld, exit_node};
-use coreline_io::{Clock, Runtime, TaskGroup, Tasks};
+use coreline_io::TaskGroup;
+use coreline_io::sim::{CrashKind, SimNode, SimOptions, SimRng, SimWorld, exit_node};
 use futures_util::future::{Either, select};
 use std::cell::RefCell;
 use std::pin::pin;
@@ -16,20 +16,20 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-pub(super) type Store = Rc<LogStore<SimRuntime>>;
+pub(super) type Store = Rc<LogStore>;
 pub(super) const NOW: i64 = 1_767_225_600_000;
 
 /// The reasons that the fatal hook was called with.
 pub(super) type Fatals = Rc<RefCell<Vec<FatalReason>>>;
 
 /// Shorthands for appends.
-impl<R: Runtime> LogStore<R> {
+impl LogStore {
     pub(super) fn append(
         self: &Rc<Self>,
         id: PartitionId,
         records: BytesMut,
         origin: AppendOrigin,
-    ) -> impl Future<Output = Result<Appended, AppendError>> + use<R> {
+    ) -> impl Future<Output = Result<Appended, AppendError>> + use<> {
         self.append_transactional(id, records, origin, TxnAppend::default())
     }
 
@@ -39,7 +39,7 @@ impl<R: Runtime> LogStore<R> {
         records: BytesMut,
         origin: AppendOrigin,
         txn: TxnAppend,
-    ) -> impl Future<Output = Result<Appended, AppendError>> + use<R> {
+    ) -> impl Future<Output = Result<Appended, AppendError>> + use<> {
         let appending = self.log(id).append(Append::batch(records, origin, txn));
         async move { appending.await.map(|(appended, _)| appended) }
     }
@@ -49,7 +49,7 @@ impl<R: Runtime> LogStore<R> {
         id: PartitionId,
         epoch: LeaderEpoch,
         records: bytes::Bytes,
-    ) -> impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + use<R> {
+    ) -> impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + use<> {
         let replicas = Rc::clone(&self.replicas);
         async move { replicas.receive_fetched(id, epoch, records, false, (LeadingGap::Accept, Offset(0))).await?.await }
     }
@@ -305,8 +305,8 @@ pub(super) fn decode(result: &ReadResult) -> Vec<(i64, u64)> {
 
 /// Returns offset and number of all records from `from` to the high watermark, read `max_bytes` at a time. Checks that
 /// offsets are contiguous.
-pub(super) async fn read_all<R: Runtime>(
-    store: &Rc<LogStore<R>>,
+pub(super) async fn read_all(
+    store: &Rc<LogStore>,
     partition: PartitionId,
     from: i64,
     max_bytes: usize,

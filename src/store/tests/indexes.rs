@@ -5,7 +5,6 @@ use super::txn::{marker, produce_v, txn_batch};
 use crate::*;
 use coreline_formats::ids::Offset;
 use coreline_formats::log::index::{OffsetEntry, TimeEntry};
-use coreline_io::Clock;
 use coreline_io::sim::{DiskOp, SimNode};
 use std::path::{Path, PathBuf};
 use std::time::Duration;

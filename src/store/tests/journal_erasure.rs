@@ -2,8 +2,8 @@
 
 use super::harness::*;
 use coreline_formats::protocol::compact_topic::JournalErasure;
+use coreline_io::TaskGroup;
 use coreline_io::sim::{CrashKind, DiskOp, SimNode, run_seeds};
-use coreline_io::{Clock, TaskGroup, Tasks};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;

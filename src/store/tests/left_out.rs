@@ -97,7 +97,7 @@ fn a_refused_partition_moves_its_records_to_a_file_without_holding_them() {
             let watch = async {
                 loop {
                     most.set(most.get().max(store.contents.batch_bytes()));
-                    coreline_io::Clock::sleep(&node.runtime(), std::time::Duration::from_micros(10)).await;
+                    node.runtime().sleep(std::time::Duration::from_micros(10)).await;
                 }
             };
             let load = async { store.log(id(0)).load_local_offsets().await.expect_err("refused") };

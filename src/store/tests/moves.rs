@@ -8,8 +8,8 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::Offset;
 use coreline_formats::log::journal::{Entry, FrameBuilder, Lap};
 use coreline_formats::log::log_config::{Durability, LogConfig};
-use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimRng, SimRuntime, SimWorld, run_seeds};
-use coreline_io::{Clock, IoErrorKind, TaskGroup, Tasks};
+use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimRng, SimWorld, run_seeds};
+use coreline_io::{IoErrorKind, Runtime, TaskGroup};
 use futures_util::future::{Either, select};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -155,7 +155,7 @@ impl Run {
 }
 
 struct Client {
-    rt: SimRuntime,
+    rt: Runtime,
     stores: Rc<Vec<Store>>,
     models: Rc<Vec<Model>>,
     counts: Rc<Counts>,

@@ -5,7 +5,6 @@ use super::txn::{produce_v, txn_batch};
 use crate::*;
 use coreline_formats::ids::{ProducerEpoch, ProducerId};
 use coreline_formats::log::log_config::LogConfig;
-use coreline_io::Clock;
 use std::time::Duration;
 
 const EXPIRATION: Duration = Duration::from_secs(86_400);

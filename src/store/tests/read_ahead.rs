@@ -4,7 +4,6 @@ use super::harness::*;
 use super::reading::numbers;
 use crate::*;
 use coreline_formats::log::log_config::LogConfig;
-use coreline_io::Clock;
 use coreline_io::sim::{DiskOp, SimNode};
 use futures_util::FutureExt;
 use std::sync::Arc;

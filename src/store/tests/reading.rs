@@ -7,7 +7,6 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::Offset;
 use coreline_formats::log::batch;
 use coreline_formats::log::log_config::{LogConfig, Ratio};
-use coreline_io::Clock;
 use coreline_io::sim::{DiskOp, SimNode};
 use futures_util::FutureExt;
 use futures_util::future::join_all;

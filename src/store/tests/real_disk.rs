@@ -4,8 +4,8 @@ use super::harness::*;
 use crate::*;
 use coreline_formats::ids::Offset;
 use coreline_formats::log::log_config::LogConfig;
-use coreline_io::linux::{Backend, LinuxRuntime};
-use coreline_io::{Meter, Runtime};
+use coreline_io::Runtime;
+use coreline_io::linux::Backend;
 use coreline_shards::threads::{ShardsOptions, run};
 use coreline_shards::{CoreSelection, MeshProtocol};
 use std::path::PathBuf;
@@ -22,7 +22,7 @@ impl MeshProtocol for Silence {
 /// Runs `test` on one shard.
 fn on_shard<Fut: Future<Output = ()> + 'static>(
     backend: Backend,
-    test: impl Fn(LinuxRuntime) -> Fut + Send + Clone + 'static,
+    test: impl Fn(Runtime) -> Fut + Send + Clone + 'static,
 ) {
     let options = ShardsOptions { cores: CoreSelection::Count(1), backend, ..ShardsOptions::default() };
     let done = run::<Silence, _, _, String>(options, move |ctx| {
@@ -42,7 +42,7 @@ fn directory() -> tempfile::TempDir {
     tempfile::tempdir_in(root).expect("test directory")
 }
 
-async fn open_in<R: Runtime>(rt: R, dir: PathBuf) -> Rc<LogStore<R>> {
+async fn open_in(rt: Runtime, dir: PathBuf) -> Rc<LogStore> {
     let mut options = StoreOptions::new(dir, 0, Rc::new(|reason, message| panic!("{reason:?}: {message}")));
     options.cache_bytes_max = 1 << 20;
     options.journal_file_bytes = 8 << 20;

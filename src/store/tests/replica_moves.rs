@@ -5,7 +5,6 @@ use super::replicas::{append, bytes_of, catch_up, crash_all, ends, open_as, repl
 use crate::*;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset};
-use coreline_io::Clock;
 use coreline_io::sim::SimNode;
 use futures_util::future::join;
 use std::time::Duration;

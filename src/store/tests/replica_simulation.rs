@@ -9,8 +9,8 @@ use bytes::BytesMut;
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::batch::{self, BatchBuilder};
 use coreline_formats::log::log_config::{LogConfig, Ratio};
-use coreline_io::sim::{CrashKind, SimNode, SimRng, SimRuntime, SimWorld, run_seeds};
-use coreline_io::{Clock, TaskGroup, Tasks};
+use coreline_io::sim::{CrashKind, SimNode, SimRng, SimWorld, run_seeds};
+use coreline_io::{Runtime, TaskGroup};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -53,7 +53,7 @@ fn keyed(numbers: &[u64], size: usize) -> BytesMut {
 }
 
 /// A client that appends until the leader epoch ends.
-async fn produce(store: Store, epoch: i32, rt: SimRuntime, rng: SimRng, shared: Rc<Shared>) {
+async fn produce(store: Store, epoch: i32, rt: Runtime, rng: SimRng, shared: Rc<Shared>) {
     while shared.epoch.get() == epoch {
         let first = shared.next_number.get();
         let numbers: Vec<u64> = (first..=first + rng.below(3)).collect();
@@ -69,7 +69,7 @@ async fn produce(store: Store, epoch: i32, rt: SimRuntime, rng: SimRng, shared: 
 }
 
 /// Follows a leader until the leader epoch ends.
-async fn follow(leader: Store, follower: Store, epoch: i32, rt: SimRuntime, shared: Rc<Shared>) {
+async fn follow(leader: Store, follower: Store, epoch: i32, rt: Runtime, shared: Rc<Shared>) {
     while shared.epoch.get() == epoch {
         let Ok(mut end) = follower.log(id(0)).committed_end().await else { return };
         while let Ok((next, has_changed)) = fetch(&leader, &follower, epoch, end).await {

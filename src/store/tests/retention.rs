@@ -6,7 +6,6 @@ use crate::{LogStore, StoreOptions};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::Offset;
 use coreline_formats::log::log_config::{LogConfig, Ratio};
-use coreline_io::Clock;
 use coreline_io::sim::{DiskOp, SimNode, SimWorld};
 use std::path::PathBuf;
 use std::sync::Arc;

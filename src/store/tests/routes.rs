@@ -4,7 +4,6 @@ use super::harness::*;
 use crate::*;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
-use coreline_io::sim::SimRuntime;
 use std::cell::Cell;
 use std::rc::Rc;
 
@@ -22,12 +21,12 @@ impl Disk {
     }
 }
 
-impl Routes<SimRuntime> for Disk {
-    fn store_of(&self, _: PartitionId) -> Option<Routed<'_, SimRuntime>> {
+impl Routes for Disk {
+    fn store_of(&self, _: PartitionId) -> Option<Routed<'_>> {
         self.has_log.get().then_some((&self.store, Some(&self.alarm)))
     }
 
-    fn store_for_appends(&self, _: PartitionId) -> Option<Routed<'_, SimRuntime>> {
+    fn store_for_appends(&self, _: PartitionId) -> Option<Routed<'_>> {
         self.takes_appends.get().then_some((&self.store, Some(&self.alarm)))
     }
 

@@ -6,7 +6,6 @@ use crate::*;
 use coreline_formats::ids::Offset;
 use coreline_formats::log::log_config::LogConfig;
 use coreline_formats::log::segment::FileKind;
-use coreline_io::Clock;
 use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimRng, run_seeds};
 use std::path::PathBuf;
 use std::time::Duration;

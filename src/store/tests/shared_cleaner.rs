@@ -6,7 +6,6 @@ use bytes::BytesMut;
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::batch::BatchBuilder;
 use coreline_formats::log::log_config::LogConfig;
-use coreline_io::Clock;
 use coreline_io::sim::SimNode;
 use std::time::Duration;
 

@@ -6,7 +6,6 @@ use super::replicas::{catch_up, ends, replica, stored, two_nodes};
 use crate::*;
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::log_config::{Durability, LogConfig};
-use coreline_io::Clock;
 use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimWorld};
 use futures_util::future::select;
 use std::ops::Range;

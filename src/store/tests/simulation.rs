@@ -6,8 +6,8 @@ use crate::*;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_formats::log::log_config::{Durability, LogConfig};
-use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimRng, SimRuntime, SimWorld, run_seeds};
-use coreline_io::{Clock, TaskGroup, Tasks};
+use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimRng, SimWorld, run_seeds};
+use coreline_io::{Runtime, TaskGroup};
 use futures_util::future::{Either, select};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -320,7 +320,7 @@ impl Run {
 
 /// A task of the node that works on one partition.
 struct Client {
-    rt: SimRuntime,
+    rt: Runtime,
     store: Store,
     model: Shared,
     rng: SimRng,

@@ -16,7 +16,7 @@ use coreline_formats::log::journal::{Entry, FRAME_HEADER_LEN, FrameBuilder, Lap}
 use coreline_formats::log::log_config::{Durability, LogConfig};
 use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimWorld};
-use coreline_io::{BLOCK, Clock, IoErrorKind, TaskGroup, Tasks};
+use coreline_io::{BLOCK, IoErrorKind, TaskGroup};
 use futures_util::FutureExt;
 use futures_util::future::select;
 use std::cell::Cell;

@@ -106,7 +106,7 @@ fn an_append_during_the_skip_prevents_it_or_follows_it() {
             let store = open_tiered(&node, &fatals, 1).await;
             append(&store, 0..1).await;
             let late = async {
-                coreline_io::Clock::sleep(&node.runtime(), Duration::from_micros(delay.pow(3))).await;
+                node.runtime().sleep(Duration::from_micros(delay.pow(3))).await;
                 append(&store, 1..2).await;
             };
             let (skipped, ()) =

@@ -8,7 +8,6 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId};
 use coreline_formats::log::batch::{self, BatchBuilder};
 use coreline_formats::log::txn_marker::read_marker;
-use coreline_io::Runtime;
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -25,16 +24,12 @@ pub(super) fn txn_batch(numbers: &[u64], size: usize, producer: (i64, i16, i32))
 }
 
 /// Appends like a client whose coordinator has verified the transaction.
-async fn produce<R: Runtime>(
-    store: &Rc<LogStore<R>>,
-    partition: PartitionId,
-    records: BytesMut,
-) -> Result<Appended, AppendError> {
+async fn produce(store: &Rc<LogStore>, partition: PartitionId, records: BytesMut) -> Result<Appended, AppendError> {
     produce_v(store, partition, records, false).await
 }
 
-pub(super) async fn produce_v<R: Runtime>(
-    store: &Rc<LogStore<R>>,
+pub(super) async fn produce_v(
+    store: &Rc<LogStore>,
     partition: PartitionId,
     records: BytesMut,
     v2: bool,
@@ -65,12 +60,12 @@ pub(super) fn marker(n: u32, producer: (i64, i16), coordinator_epoch: i32, commi
     }
 }
 
-async fn end<R: Runtime>(store: &Rc<LogStore<R>>, marker: TxnMarker) -> Result<i64, ErrorCode> {
+async fn end(store: &Rc<LogStore>, marker: TxnMarker) -> Result<i64, ErrorCode> {
     let mut results = store.write_txn_markers(vec![marker], NOW).await;
     results.pop().expect("an answer").map(|offset| offset.0).map_err(|error| error.code)
 }
 
-fn stable<R: Runtime>(store: &Rc<LogStore<R>>, n: u32) -> (i64, i64) {
+fn stable(store: &Rc<LogStore>, n: u32) -> (i64, i64) {
     let ends = store.log(id(n)).local_end_offsets().expect("loaded");
     (ends.last_stable.0, ends.high_watermark.0)
 }

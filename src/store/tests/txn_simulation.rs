@@ -12,8 +12,8 @@ use coreline_formats::ids::Offset;
 use coreline_formats::log::batch::{self, RecordBatchHeader};
 use coreline_formats::log::segment::{FileKind, file_name, parse_file_name};
 use coreline_formats::log::txn_marker::read_marker;
-use coreline_io::sim::{CrashKind, SimNode, SimRng, SimRuntime, SimWorld, run_seeds};
-use coreline_io::{TaskGroup, Tasks};
+use coreline_io::sim::{CrashKind, SimNode, SimRng, SimWorld, run_seeds};
+use coreline_io::{Runtime, TaskGroup};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -297,7 +297,7 @@ impl Run {
 }
 
 struct Client {
-    rt: SimRuntime,
+    rt: Runtime,
     store: Store,
     model: Shared,
     rng: SimRng,
@@ -311,7 +311,6 @@ impl Client {
     }
 
     async fn pause(&self, micros: u64) {
-        use coreline_io::Clock;
         self.rt.sleep(Duration::from_micros(self.rng.below(micros))).await;
     }
 

@@ -13,7 +13,7 @@ use coreline_formats::log::log_config::{LogConfig, Ratio};
 use coreline_formats::log::synthetic_batches::fillers;
 use coreline_formats::log::{log_start, rewrite_number};
 use coreline_io::sim::{DiskOp, SimNode, SimWorld};
-use coreline_io::{BLOCK, Clock, Disk, File, OpenOptions};
+use coreline_io::{BLOCK, OpenOptions};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -534,7 +534,7 @@ fn a_light_client_does_not_wait_for_the_scans_of_heavy_ones() {
         store.log(id(1)).favour(node.runtime().now());
         let light = store.append(id(1), batch(1), LOCAL);
         while store.log(id(1)).pending_appends() > 0 {
-            coreline_io::Tasks::yield_now(&node.runtime()).await;
+            node.runtime().yield_now().await;
         }
         assert!(store.log(id(0)).pending_appends() > 0, "the heavy batches were first");
         for appended in heavy.into_iter().chain([light]) {

@@ -6,7 +6,6 @@ use super::harness::*;
 use bytes::BytesMut;
 use coreline_formats::log::log_config::LogConfig;
 use coreline_io::sim::SimNode;
-use coreline_io::{Clock, Disk};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;

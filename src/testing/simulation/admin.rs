@@ -10,7 +10,6 @@ use crate::topics::{Asked, LifeNumber, Listed};
 use crate::world::{World, fail};
 use coreline_cluster::controller::features::{METADATA_VERSION, RELEASE_4_4, SHARE_VERSION, STREAMS_VERSION};
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Clock;
 use futures_util::future::join;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};

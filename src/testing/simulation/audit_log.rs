@@ -12,7 +12,6 @@ use crate::stuck_jobs::reports;
 use crate::world::World;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::topic_name::AUDIT_TOPIC;
-use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 use kafka_protocol::messages::{DeleteTopicsRequest, TopicName};
 use serde_json::Value;

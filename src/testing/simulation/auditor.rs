@@ -1,20 +1,15 @@
 //! A client that regularly checks topics, leaders, offsets, times and the cluster id.
 
 use crate::admin::text;
-use crate::balancer;
 use crate::client::{Connection, Lost};
 use crate::cluster::node_id;
 use crate::epochs::ToldLeader;
-use crate::groups;
 use crate::oracle::{PartitionNumber, Time};
-use crate::probe;
 use crate::producer::REQUEST_TIMEOUT;
-use crate::side_topic;
 use crate::topics::{LifeNumber, Listed, ServerNumber};
-use crate::transactions;
 use crate::world::{World, fail, server_name};
+use crate::{balancer, groups, probe, side_topic, transactions};
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;

@@ -18,7 +18,6 @@ use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::balance::{
     Action, AlterBalanceRequest, BrokerRow, DescribeBalanceRequest, DescribeBalanceResponse,
 };
-use coreline_io::Clock;
 use coreline_io::sim::{SimRng, seeds};
 use std::rc::Rc;
 use std::time::Duration;

@@ -8,9 +8,9 @@ use crate::world::{World, fail, server_name};
 use bytes::Bytes;
 use coreline_backup::{Archive, Backup, Name};
 use coreline_formats::ids::PartitionId;
-use coreline_io::Clock;
-use coreline_io::objects::{Condition, ObjectFaults, ObjectStore, Response, SharedObjectStore, SimObjects, Version};
-use coreline_io::sim::SimRuntime;
+use coreline_io::Runtime;
+use coreline_io::objects::{Condition, ObjectStore, Response, SharedObjectStore, Version};
+use coreline_io::sim::{ObjectFaults, SimObjects};
 use coreline_tiering::Bucket;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -32,7 +32,7 @@ thread_local! {
 }
 
 /// Returns a client for each server, of a new and empty store; and last, one of a second store.
-pub(crate) fn clients(clock: &SimRuntime, servers: usize) -> Vec<SimObjects<SimRuntime>> {
+pub(crate) fn clients(clock: &Runtime, servers: usize) -> Vec<SimObjects> {
     let bucket = Rc::default();
     let mut clients = Vec::from_iter((0..servers).map(|_| SimObjects::new(clock.clone(), &bucket)));
     clients.push(SimObjects::new(clock.clone(), &Rc::default()));
@@ -56,7 +56,7 @@ pub(crate) fn of_operator(world: &World) -> Rc<dyn ObjectStore> {
 struct OfServer(ServerNumber);
 
 impl OfServer {
-    fn client(&self, reached: Option<Reach>) -> SimObjects<SimRuntime> {
+    fn client(&self, reached: Option<Reach>) -> SimObjects {
         let world = WORLD.with_borrow(Weak::upgrade).expect("servers run only during their run");
         reached.into_iter().for_each(|reached| world.reach(reached));
         world.object_clients[self.0].clone()

@@ -4,9 +4,8 @@ use crate::producer::REQUEST_TIMEOUT;
 use crate::topics::ServerNumber;
 use crate::world::{World, fail, server_name};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use coreline_io::sim::SimRuntime;
 use coreline_io::sync::{Notify, OneshotSender, oneshot};
-use coreline_io::{Clock, Net, Stream, TaskGroup, Tasks};
+use coreline_io::{Runtime, Socket, Stream, TaskGroup};
 use futures_util::future::{Either, select};
 use kafka_protocol::messages::{RequestHeader, SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
@@ -24,7 +23,7 @@ pub(crate) const PLAIN_USER: &str = "alice";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Lost;
 
-type AnyStream = <SimRuntime as Net>::Stream;
+type AnyStream = Socket;
 
 struct Waiting {
     correlation_id: i32,
@@ -53,7 +52,7 @@ impl Shared {
 
 /// An open connection. Dropping it closes it, even if calls wait for answers.
 pub(crate) struct Connection {
-    rt: SimRuntime,
+    rt: Runtime,
     shared: Rc<Shared>,
     name: String,
     /// The server at the other end.

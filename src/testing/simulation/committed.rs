@@ -16,7 +16,6 @@ use crate::unclean_transactions;
 use crate::world::{World, fail};
 use bytes::{Buf, BytesMut};
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;

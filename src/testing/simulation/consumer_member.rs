@@ -4,7 +4,6 @@
 use crate::client::{Connection, Lost};
 use crate::groups::{GroupPlan, Member, Setback, group_id, rebalance_ms, topic_name};
 use crate::producer::REQUEST_TIMEOUT;
-use coreline_io::Clock;
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use std::time::Duration;

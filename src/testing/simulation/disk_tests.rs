@@ -9,18 +9,16 @@ use crate::lost_files::refuses_to_start;
 use crate::nemesis::ms;
 use crate::probe::Probe;
 use crate::producer::REQUEST_TIMEOUT;
-use crate::racks;
 use crate::records::{self, Codec, RecordId};
-use crate::replicas;
 use crate::scenario::Scenario;
 use crate::small_cluster::{
     ALL, Cluster, TOPIC, lost, produce_to, scenario, with_cluster, with_cluster_of, with_seeded_cluster,
 };
 use crate::topics::ServerNumber;
+use crate::{racks, replicas};
 use coreline_broker::fatal::ExitReason;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::describe_health::{DescribeHealthRequest, STUCK};
-use coreline_io::Clock;
 use coreline_io::sim::{DiskFaults, DiskOp, SimNode, SimRng, seeds};
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest, TopicName};

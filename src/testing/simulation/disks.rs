@@ -8,7 +8,6 @@ use crate::producer::REQUEST_TIMEOUT;
 use crate::scenario::{Fault, Scenario, pick};
 use crate::world::{World, fail};
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Clock;
 use coreline_io::sim::{DiskFaults, DiskOp, SimRng};
 use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;

@@ -16,7 +16,6 @@ use crate::small_cluster::{ALL, TOPIC, lost, produce, scenario, with_cluster, wi
 use crate::topics::ServerNumber;
 use crate::world::World;
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Clock;
 use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_protocol::messages::{OffsetForLeaderEpochRequest, TopicName};
 use std::time::Duration;

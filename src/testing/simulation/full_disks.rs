@@ -8,7 +8,6 @@ use crate::scenario::pick;
 use crate::side_topic::{self, Writer};
 use crate::small_cluster::{scenario, with_seeded_cluster};
 use crate::world::{World, server_name};
-use coreline_io::Clock;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 

@@ -2,7 +2,7 @@
 
 use crate::world::World;
 use bytes::{BufMut, BytesMut};
-use coreline_io::{Clock, Net, Stream};
+use coreline_io::Stream;
 use futures_util::future::{Either, select};
 use std::pin::pin;
 use std::rc::Rc;

@@ -15,7 +15,6 @@ use crate::scenario::{CleanerPlan, Scenario};
 use crate::small_cluster::{self, ALL, lost, produce_to};
 use crate::topics::ServerNumber;
 use crate::world::World;
-use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};

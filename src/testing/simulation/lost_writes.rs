@@ -19,7 +19,6 @@ use crate::scenario::Scenario;
 use crate::small_cluster::{ALL, Cluster, TOPIC, produce, scenario, with_cluster_of};
 use crate::topics::ServerNumber;
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;

@@ -21,7 +21,6 @@ use coreline_cluster::controller::features::{METADATA_VERSION, RELEASE_4_4};
 use coreline_formats::protocol::mirror::{
     Action, AlterMirrorRequest, DescribeMirrorRequest, MirrorRow, SecuritySettings, flag,
 };
-use coreline_io::Clock;
 use coreline_io::sim::{SimRng, SimWorld, run_seeds};
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};

@@ -8,8 +8,8 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use coreline_formats::log::batch::{BatchBuilder, TRANSACTIONAL};
-use coreline_io::sim::{SimNode, SimRng, SimRuntime};
-use coreline_io::{Clock, ListenOptions, Listener, Net, Stream, TaskGroup, Tasks};
+use coreline_io::sim::{SimNode, SimRng};
+use coreline_io::{ListenOptions, Runtime, Stream, TaskGroup};
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
 use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
@@ -67,7 +67,7 @@ pub(crate) enum Conduct {
 }
 
 pub(crate) struct FakeSource {
-    runtime: SimRuntime,
+    runtime: Runtime,
     rng: SimRng,
     pub(crate) address: SocketAddr,
     pub(crate) conduct: Cell<Conduct>,

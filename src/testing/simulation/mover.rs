@@ -6,7 +6,6 @@ use crate::trash;
 use crate::world::{World, fail};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::move_partition::{MovePartitionRequest, PlacedPartition};
-use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 use std::rc::Rc;
 use std::time::Duration;

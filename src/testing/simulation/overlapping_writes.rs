@@ -7,8 +7,8 @@ use crate::run::within;
 use crate::scenario::Scenario;
 use crate::small_cluster::{ALL, Cluster, produce_to, scenario, with_cluster_of};
 use crate::topics::ServerNumber;
+use coreline_io::TaskGroup;
 use coreline_io::sim::{DiskFaults, DiskOp, SimRng};
-use coreline_io::{Clock, TaskGroup, Tasks};
 use std::rc::Rc;
 use std::time::Duration;
 

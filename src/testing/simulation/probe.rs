@@ -11,7 +11,6 @@ use crate::topics::ServerNumber;
 use crate::world::{World, server_name};
 use bytes::Bytes;
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Clock;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{CreateTopicsRequest, ProduceRequest, TopicName};

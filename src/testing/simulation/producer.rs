@@ -10,7 +10,6 @@ use crate::scenario::ProducerPlan;
 use crate::topics::ServerNumber;
 use crate::world::{World, fail, server_name};
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 use futures_util::future::LocalBoxFuture;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};

@@ -14,7 +14,6 @@ use crate::small_cluster::{ALL, Cluster, TOPIC, lost, scenario, with_cluster, wi
 use crate::topics::ServerNumber;
 use crate::world::World;
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};

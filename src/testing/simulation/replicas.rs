@@ -8,17 +8,15 @@
 use crate::auditor::{EARLIEST, LATEST};
 use crate::client::{Connection, Lost};
 use crate::coverage::Reach;
-use crate::deleted_keys;
 use crate::excuses::{damaged_directory, outdated_directory};
 use crate::producer::REQUEST_TIMEOUT;
 use crate::records::{self, HEADER, ReadRecord};
-use crate::side_topic;
 use crate::topics::ServerNumber;
 use crate::world::{World, fail, server_name};
+use crate::{deleted_keys, side_topic};
 use bytes::{Buf, Bytes};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::log::batch;
-use coreline_io::Clock;
 use futures_util::future::join_all;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};

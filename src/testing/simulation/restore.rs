@@ -9,8 +9,7 @@ mod one_topic;
 use crate::all_logs::AllLogs;
 use crate::broker::{DATA_DIR, Hosts};
 use crate::bucket;
-use crate::cluster::CONTROLLER_PORT;
-use crate::cluster::node_id;
+use crate::cluster::{CONTROLLER_PORT, node_id};
 use crate::features::Omissions;
 use crate::probe::{self, Probe};
 use crate::small_cluster::ALL;
@@ -21,7 +20,6 @@ use coreline_backup::{Archive, Backup, Limits, Nodes, Plan, Rebuild, incarnation
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::log::partition_metadata;
-use coreline_io::Clock;
 use coreline_tiering::{Bucket, Incarnation, Origin, TierError, rehearsal};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -21,7 +21,6 @@ use crate::small_cluster::lost;
 use crate::world::{World, fail};
 use coreline_broker::fatal::ExitReason;
 use coreline_formats::log::partition_metadata;
-use coreline_io::Clock;
 use coreline_io::sim::{DiskOp, SimRng};
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};

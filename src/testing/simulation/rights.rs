@@ -15,7 +15,7 @@ use crate::world::{World, fail, server_name};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::roles::AlterRolesRequest;
 use coreline_io::sim::SimRng;
-use coreline_io::{Clock, Monotonic, TaskGroup, Tasks};
+use coreline_io::{Monotonic, TaskGroup};
 use coreline_security::roles::ENABLE;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;

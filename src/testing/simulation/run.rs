@@ -1,35 +1,23 @@
 //! One run: builds the world of a seed and runs it to the end or to the first wrong answer.
 
-use crate::admin;
-use crate::auditor;
-use crate::balancer;
 use crate::broker::Hosts;
-use crate::bucket;
 use crate::cluster::Replication;
-use crate::committed;
 use crate::consumer::{Consumer, Until};
 use crate::coverage::Reached;
-use crate::disks;
-use crate::features;
 use crate::finale::{self, Finale};
 use crate::group_oracle::GroupOracle;
-use crate::groups;
-use crate::half_sent;
-use crate::mover;
 use crate::nemesis::Nemesis;
-use crate::operator;
 use crate::producer::Producer;
-use crate::racks;
-use crate::replicas;
 use crate::scenario::{Bias, Scenario};
 use crate::side_clients::SideClients;
-use crate::stuck_jobs;
-use crate::topic_cores;
 use crate::transaction_oracle::TransactionOracle;
-use crate::transactions;
 use crate::world::{Server, World, fail, server_name};
+use crate::{
+    admin, auditor, balancer, bucket, committed, disks, features, groups, half_sent, mover, operator, racks, replicas,
+    stuck_jobs, topic_cores, transactions,
+};
+use coreline_io::TaskGroup;
 use coreline_io::sim::{SimHandle, SimNode, SimOptions, SimRng, SimWorld};
-use coreline_io::{TaskGroup, Tasks};
 use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::rc::Rc;

@@ -20,8 +20,8 @@ use coreline_formats::log::batch;
 use coreline_formats::protocol::share::AcknowledgeType::{self, Accept, Reject, Release, Renew};
 use coreline_formats::protocol::share::offsets::{age_ms, backlog_of};
 use coreline_formats::protocol::share::{Acknowledgement, FetchLimits, ShareRequest};
+use coreline_io::Monotonic;
 use coreline_io::sim::SimRng;
-use coreline_io::{Clock, Monotonic};
 use kafka_protocol::messages as m;
 use m::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,

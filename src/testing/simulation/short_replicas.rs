@@ -9,7 +9,6 @@ use crate::small_cluster::{ALL, Cluster, produce, scenario, with_cluster_of};
 use crate::topics::ServerNumber;
 use coreline_cluster::controller::format::NewFile;
 use coreline_config::BrokerConfig;
-use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 use std::time::Duration;
 

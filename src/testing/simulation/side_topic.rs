@@ -1,7 +1,6 @@
 //! A topic with one partition that a single client writes and checks. The oracle does not know it, and the comparison of replicas
 //! does.
 
-use crate::admin;
 use crate::auditor::{EARLIEST, LATEST};
 use crate::client::Connection;
 use crate::cluster::node_id;
@@ -13,12 +12,12 @@ use crate::small_cluster::{ALL as ACKS_ALL, lost};
 use crate::topics::ServerNumber;
 use crate::world::{World, fail};
 use crate::{
-    archive, deleted_keys, older_controller, racks, second_cluster, share_consumer, small_cluster, trash, unclean_topic,
+    admin, archive, deleted_keys, older_controller, racks, second_cluster, share_consumer, small_cluster, trash,
+    unclean_topic,
 };
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::batch::{self, BatchBuilder};
-use coreline_io::Clock;
 use kafka_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };

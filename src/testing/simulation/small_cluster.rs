@@ -13,7 +13,6 @@ use crate::scenario::{Bias, CleanerPlan, Scenario};
 use crate::topics::ServerNumber;
 use crate::world::{World, server_name};
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Clock;
 use coreline_io::sim::{SimNode, SimRng};
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};

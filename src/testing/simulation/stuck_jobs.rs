@@ -8,7 +8,7 @@ use crate::small_cluster::{Cluster, lost, scenario, with_cluster_of};
 use crate::topics::ServerNumber;
 use crate::world::{World, server_name};
 use coreline_formats::protocol::describe_health::{DescribeHealthRequest, ProblemRow, STUCK};
-use coreline_io::objects::ObjectFaults;
+use coreline_io::sim::ObjectFaults;
 use coreline_jobs::PATIENCE;
 
 pub(crate) async fn none_is_left(world: &World, hosts: &mut Hosts) {

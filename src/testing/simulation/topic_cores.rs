@@ -14,7 +14,6 @@ use crate::world::{World, server_name};
 use crate::{records, side_topic, stuck_jobs};
 use coreline_cluster::controller::topic_cores::MAX_CORES;
 use coreline_formats::protocol::move_partition::MovePartitionRequest;
-use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 use coreline_jobs::PATIENCE;
 use kafka_protocol::messages::DescribeConfigsRequest;

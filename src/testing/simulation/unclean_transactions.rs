@@ -22,7 +22,6 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{self, LeaderEpoch, Offset, ProducerEpoch};
 use coreline_formats::log::batch::{self, BatchBuilder};
 use coreline_formats::protocol::describe_health::DescribeHealthRequest;
-use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;

@@ -15,7 +15,6 @@ use coreline_formats::log::batch;
 use coreline_formats::protocol::usage::{
     GROUP, GROUPS, Lag, PartitionLag, TOPICS, UsageRequest, UsageResponse, VERSION,
 };
-use coreline_io::Clock;
 use std::time::Duration;
 
 async fn ask(world: &World, server: ServerNumber, request: &UsageRequest) -> Result<UsageResponse, String> {

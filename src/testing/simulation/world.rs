@@ -8,9 +8,8 @@ use crate::oracle::{Oracle, PartitionNumber, Verdict};
 use crate::scenario::Scenario;
 use crate::topics::{Life, ServerNumber};
 use coreline_cluster::controller::PartitionImage;
-use coreline_io::objects::SimObjects;
-use coreline_io::sim::{SimHandle, SimNode, SimRng, SimRuntime};
-use coreline_io::{Clock, Monotonic, TaskGroup, Tasks};
+use coreline_io::sim::{SimHandle, SimNode, SimObjects, SimRng};
+use coreline_io::{Monotonic, Runtime, TaskGroup};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -66,12 +65,12 @@ pub(crate) type Teller = (ServerNumber, u32);
 /// The shared state of a run.
 pub(crate) struct World {
     pub(crate) handle: SimHandle,
-    pub(crate) client: SimRuntime,
+    pub(crate) client: Runtime,
     pub(crate) servers: Vec<Server>,
     pub(crate) scenario: Scenario,
     pub(crate) oracle: RefCell<Oracle>,
     /// The object store, as each server reaches it.
-    pub(crate) object_clients: Vec<SimObjects<SimRuntime>>,
+    pub(crate) object_clients: Vec<SimObjects>,
     pub(crate) metadata: NewestMetadata,
     pub(crate) reached: Cell<Reached>,
     /// There will be no more faults: clients finish their work and stop.
@@ -99,7 +98,7 @@ pub(crate) struct World {
 impl World {
     pub(crate) fn new(
         handle: SimHandle,
-        client: SimRuntime,
+        client: Runtime,
         servers: Vec<Server>,
         scenario: Scenario,
         rng: SimRng,

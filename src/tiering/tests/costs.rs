@@ -2,7 +2,6 @@
 
 use super::{BATCH_BYTES, Broker, RECORDS, SECOND, Single, partition, small_options};
 use crate::{Options, TierError, Tiers};
-use coreline_io::Clock;
 use std::rc::Rc;
 
 /// Returns a partition whose every fourth batch closes a segment, and whose retention keeps 10 batches.

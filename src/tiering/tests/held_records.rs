@@ -4,7 +4,7 @@ use super::{Single, View, partition, small_options};
 use crate::{Bucket, Manifest, Options, Origin, verify};
 use coreline_cluster::backup_holds::Holds;
 use coreline_formats::ids::LeaderEpoch;
-use coreline_io::objects::SimObjects;
+use coreline_io::sim::SimObjects;
 use coreline_jobs::Kind;
 use std::rc::Rc;
 

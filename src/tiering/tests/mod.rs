@@ -14,15 +14,13 @@ use crate::{
     BackupFacts, Batches, Fate, Identity, Incarnation, Leadership, LocalLogs, Options, Stats, TierError, Tiers,
 };
 use bytes::Bytes;
-use coreline_cluster::controller::object_store::replaces_location;
-use coreline_cluster::controller::object_store::restore_of;
+use coreline_cluster::controller::object_store::{replaces_location, restore_of};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::log::batch::{self, BatchBuilder};
 use coreline_formats::log::log_config::{LogConfig, Tiering};
 use coreline_formats::log::retention::{LocalFacts, Policy};
-use coreline_io::objects::{SimBucket, SimObjects};
-use coreline_io::sim::{SimOptions, SimRuntime, SimWorld};
-use coreline_io::{Clock, Entropy, within};
+use coreline_io::sim::{SimBucket, SimObjects, SimOptions, SimWorld};
+use coreline_io::{Runtime, within};
 use coreline_jobs::Jobs;
 use futures_util::future::LocalBoxFuture;
 use std::cell::{Cell, RefCell};
@@ -275,7 +273,7 @@ fn small_options() -> Options {
 }
 
 /// Reads the uploaded records of a partition up to `end`, as a consumer does that gives up each fetch after 100 ms.
-async fn consume(tiers: &Rc<Tiers<SimRuntime>>, id: PartitionId, end: i64) -> Result<(i64, Vec<u8>), TierError> {
+async fn consume(tiers: &Rc<Tiers>, id: PartitionId, end: i64) -> Result<(i64, Vec<u8>), TierError> {
     let manifest = tiers.manifest(id, end).await?;
     let (mut offset, mut records) = (manifest.start, Vec::new());
     while offset < end {
@@ -293,10 +291,10 @@ async fn consume(tiers: &Rc<Tiers<SimRuntime>>, id: PartitionId, end: i64) -> Re
 struct Single {
     world: Rc<SimWorld>,
     bucket: Rc<RefCell<SimBucket>>,
-    store: SimObjects<SimRuntime>,
+    store: SimObjects,
     broker: Rc<Broker>,
     jobs: Jobs,
-    tiers: Rc<Tiers<SimRuntime>>,
+    tiers: Rc<Tiers>,
 }
 
 impl Single {
@@ -373,6 +371,6 @@ impl Single {
     }
 }
 
-fn below(runtime: &SimRuntime, limit: i64) -> i64 {
+fn below(runtime: &Runtime, limit: i64) -> i64 {
     (runtime.next_u64() % limit.max(1).unsigned_abs()).cast_signed()
 }

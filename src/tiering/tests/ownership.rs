@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::Origin;
-use coreline_io::objects::{Condition, ObjectError, ObjectFaults, ObjectStore, Response, Version};
+use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, Version};
+use coreline_io::sim::ObjectFaults;
 
 const RESTORED: u64 = (1 << 32) + 1;
 
@@ -327,7 +328,7 @@ fn an_operator_can_move_a_cluster_to_another_store_and_the_first_then_counts_no_
 }
 
 /// A store that fails all writes with this error while it has more than 6 objects.
-struct Full(SimObjects<SimRuntime>, Rc<RefCell<SimBucket>>, ObjectError);
+struct Full(SimObjects, Rc<RefCell<SimBucket>>, ObjectError);
 
 impl ObjectStore for Full {
     fn get(&self, key: &str, range: Option<Range<u64>>) -> Response<Option<(Bytes, Version)>> {

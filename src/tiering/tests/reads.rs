@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{Bucket, verify};
-use coreline_io::objects::ObjectFaults;
+use coreline_io::sim::ObjectFaults;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 

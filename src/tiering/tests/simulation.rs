@@ -3,17 +3,17 @@
 
 use super::*;
 use crate::verify;
-use coreline_io::objects::ObjectFaults;
+use coreline_io::sim::ObjectFaults;
 use coreline_io::sync::{OneshotSender, oneshot};
-use coreline_io::{TaskGroup, Tasks};
+use coreline_io::{Runtime, TaskGroup};
 use futures_util::future::select;
 
 const RETENTION_BYTES: i64 = 3000;
 
 struct Node {
     broker: Rc<Broker>,
-    store: SimObjects<SimRuntime>,
-    tiers: Rc<Tiers<SimRuntime>>,
+    store: SimObjects,
+    tiers: Rc<Tiers>,
     /// Dropping this stops the node's task in the middle of whatever it does.
     _running: OneshotSender<()>,
     /// The lowest offset at which an unclean election has cut the log since this node last followed the leader.
@@ -21,7 +21,7 @@ struct Node {
 }
 
 impl Node {
-    fn start(runtime: &SimRuntime, store: SimObjects<SimRuntime>, broker: Rc<Broker>, cut: i64) -> Self {
+    fn start(runtime: &Runtime, store: SimObjects, broker: Rc<Broker>, cut: i64) -> Self {
         let jobs = Jobs::new(runtime.clone());
         let tiers = Tiers::new(runtime.clone(), Rc::new(store.clone()), "one", broker.clone(), jobs, small_options());
         let ((_running, stopped), running) = (oneshot(), Box::pin(Rc::clone(&tiers).run()));
@@ -31,7 +31,7 @@ impl Node {
 }
 
 struct Cluster {
-    rt: SimRuntime,
+    rt: Runtime,
     nodes: Vec<Node>,
     leader: usize,
     metadata: View,

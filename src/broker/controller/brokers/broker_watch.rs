@@ -15,7 +15,7 @@ use coreline_cluster::controller::raft_node::RaftNode;
 use coreline_cluster::controller::refused_connections::Refusals;
 use coreline_config::Endpoint;
 use coreline_formats::ids::BrokerId;
-use coreline_io::{Runtime, Stream, TaskGroup};
+use coreline_io::{Socket, Stream, TaskGroup};
 use coreline_security::settings::ClientSecurity;
 use futures_util::future::{Either, select};
 use std::cell::RefCell;
@@ -49,7 +49,7 @@ enum Attempt<S> {
     Nothing,
 }
 
-impl<R: Runtime> Brokers<R> {
+impl Brokers {
     /// Watches all other brokers while this node votes.
     pub(crate) async fn watch_brokers(self: &Rc<Self>) {
         let (replica, watched) = (Rc::clone(self.node.replica()), Watched::default());
@@ -121,7 +121,7 @@ impl<R: Runtime> Brokers<R> {
     }
 
     /// Connects to the first of a broker's addresses that accepts it.
-    async fn reach(&self, address: &Endpoint) -> Attempt<R::Stream> {
+    async fn reach(&self, address: &Endpoint) -> Attempt<Socket> {
         let Some(addresses) = self.contacts.resolve(address).await else { return Attempt::Nothing };
         let mut all_refuse = !addresses.is_empty();
         for address in addresses {
@@ -135,7 +135,7 @@ impl<R: Runtime> Brokers<R> {
 
     /// Waits until a broker closes a connection because its process ends. A listener that expects a login would close
     /// it, too: there, another connection replaces it before that.
-    async fn until_closed(&self, address: &Endpoint, mut stream: R::Stream, is_guarded: bool) {
+    async fn until_closed(&self, address: &Endpoint, mut stream: Socket, is_guarded: bool) {
         if !is_guarded {
             return closed(&stream).await;
         }

@@ -8,17 +8,16 @@ use coreline_cluster::stalls::Standing;
 use coreline_cluster::stalls::self_check::{LeaderCore, Report};
 use coreline_cluster::stalls::verdicts::Cluster;
 use coreline_formats::ids::BrokerId;
-use coreline_io::Runtime;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The cluster as the active controller sees it.
-struct View<'a, R: Runtime> {
-    brokers: &'a Brokers<R>,
+struct View<'a> {
+    brokers: &'a Brokers,
     image: &'a ClusterImage,
 }
 
-impl<R: Runtime> Cluster for View<'_, R> {
+impl Cluster for View<'_> {
     fn peers_of(&self, node: BrokerId) -> Vec<BrokerId> {
         // A controller without the broker role has other work, and often other hardware.
         let mut peers: Vec<BrokerId> = if self.image.brokers.contains_key(&node) {
@@ -57,7 +56,7 @@ impl<R: Runtime> Cluster for View<'_, R> {
     }
 }
 
-impl<R: Runtime> Brokers<R> {
+impl Brokers {
     /// Takes the report of a node, if this one is the active controller. Returns how long a slow write takes on its peers.
     pub(crate) fn take_report(&self, node: BrokerId, report: Report) -> Option<Duration> {
         let image = self.node.image();

@@ -6,7 +6,6 @@ use coreline_cluster::controller::Command;
 use coreline_cluster::controller::commands::Election;
 use coreline_cluster::controller::elections::without_room;
 use coreline_cluster::controller::raft_node::RaftNode;
-use coreline_io::Runtime;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// The pause after a refused step: the disk of the active controller may be full, too, and the log names each refusal.
 const RETRY: Duration = Duration::from_secs(10);
 
-impl<R: Runtime> Brokers<R> {
+impl Brokers {
     /// While this node is the active controller, gives partitions whose leaders have full disks to replicas with room.
     pub(crate) async fn leave_full_disks(&self) {
         let replica = Rc::clone(self.node.replica());

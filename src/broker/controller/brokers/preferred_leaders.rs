@@ -9,7 +9,6 @@ use coreline_cluster::controller::preferred_leader_return::LeaderReturn;
 use coreline_cluster::controller::raft_node::RaftNode;
 use coreline_cluster::settings::dynamic_values;
 use coreline_config::DynamicValues;
-use coreline_io::Runtime;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -18,7 +17,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// How many partitions a broker in maintenance hands over in one step. An operator is waiting for it.
 const HAND_OVER_STEP: usize = 1000;
 
-impl<R: Runtime> Brokers<R> {
+impl Brokers {
     /// While this node is the active controller, looks regularly for partitions that should have another leader.
     pub(crate) async fn return_leaders(&self) {
         let (config, replica) = (&self.node.config, Rc::clone(self.node.replica()));

@@ -4,10 +4,9 @@ use super::Committer;
 use coreline_cluster::controller::Command;
 use coreline_cluster::controller::commands::SecurityCommand;
 use coreline_cluster::controller::raft_node::RaftNode;
-use coreline_io::Runtime;
 use std::time::Duration;
 
-impl<R: Runtime> Committer<R> {
+impl Committer {
     /// Removes delegation tokens that have ended, while this node leads. Nobody can use them any more.
     pub(in crate::controller) async fn remove_ended_tokens(&self) {
         let interval = self.node.config.integer("delegation.token.expiry.check.interval.ms").unsigned_abs();

@@ -5,9 +5,9 @@ use crate::controller::command_queue::{NotDone, Waiting, Work};
 use crate::fatal::ExitReason;
 use coreline_cluster::controller::{Command, CommandError};
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::{IoErrorKind, Runtime};
+use coreline_io::IoErrorKind;
 
-impl<R: Runtime> Committer<R> {
+impl Committer {
     /// Makes room on the disk, so that a full one is noticed before anything is proposed.
     pub(super) async fn reserve(&self, bytes: usize, vital: bool) -> Result<(), NotDone> {
         match self.node.replica().writer.reserve(bytes, vital).await {

@@ -10,7 +10,7 @@ use coreline_cluster::controller::raft_node::RaftNode;
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, MetadataRecord};
 use coreline_cluster::stalls::Standing;
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ const DISQUALIFY_EARLY: Duration = Duration::from_secs(1);
 /// How often it is evaluated again meanwhile: the leader or its successor may have failed.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
 
-impl<R: Runtime> Committer<R> {
+impl Committer {
     pub(in crate::controller) fn claims(&self) -> &SharedClaims {
         &self.claims
     }

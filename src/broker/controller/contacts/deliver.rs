@@ -7,7 +7,7 @@ use bytes::Bytes;
 use coreline_cluster::controller::node_messages::{NodeRequest, NodeResponse};
 use coreline_cluster::controller::raft_node::Input;
 use coreline_cluster::controller::raft_wire::encode_message;
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use raft::eraftpb::Message;
 use std::rc::Rc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ const SNAPSHOT_SPEED: u64 = 1 << 20;
 /// The pause after a node could not be reached.
 const RETRY: Duration = Duration::from_millis(50);
 
-impl<R: Runtime> Contacts<R> {
+impl Contacts {
     /// Starts a task for each queue.
     pub(crate) async fn deliver_messages(self: &Rc<Self>) {
         let replica = Rc::clone(self.node.replica());

@@ -5,7 +5,6 @@ use super::{Contacts, FIND_WITHIN, Leader};
 use crate::peers::PeerError;
 use coreline_cluster::controller::node_messages::{NodeRequest, NodeResponse};
 use coreline_cluster::controller::raft_node::{Input, RaftNode};
-use coreline_io::Runtime;
 use futures_util::future::{Either, select};
 use std::pin::pin;
 use std::rc::Rc;
@@ -31,7 +30,7 @@ fn has_ended(answer: &Result<NodeResponse, PeerError>, leader: u64) -> bool {
     }
 }
 
-impl<R: Runtime> Contacts<R> {
+impl Contacts {
     /// Watches the connection to the leader while this node votes and another one leads.
     pub(crate) async fn watch_leader(&self) {
         let replica = Rc::clone(self.node.replica());

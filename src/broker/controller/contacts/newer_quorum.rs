@@ -7,13 +7,12 @@ use coreline_cluster::controller::node_messages::{NodeRequest, NodeResponse};
 use coreline_cluster::controller::quorum_recovery::is_superseded;
 use coreline_cluster::controller::raft_node::RaftNode;
 use coreline_config::Endpoint;
-use coreline_io::Runtime;
 use futures_util::future::join_all;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
-impl<R: Runtime> Contacts<R> {
+impl Contacts {
     /// Asks the other controllers while this node votes, at first before any election can have ended.
     pub(crate) async fn watch_for_newer_quorum(&self) {
         loop {

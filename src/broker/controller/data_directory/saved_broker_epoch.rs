@@ -4,9 +4,9 @@ use super::DataDirectory;
 use crate::controller::meta_properties;
 use coreline_cluster::controller::{ClusterImage, Member};
 use coreline_formats::ids::BrokerId;
-use coreline_io::{IoResult, Runtime};
+use coreline_io::IoResult;
 
-impl<R: Runtime> DataDirectory<R> {
+impl DataDirectory {
     /// Takes the epoch of the last registration from this node's metadata if `meta.properties` lacks it, although a broker
     /// has served from the directory: the disk was full, or somebody has removed the line. A broker that registers without
     /// an epoch counts as one with an empty disk.

@@ -2,13 +2,12 @@
 
 use super::Quorum;
 use coreline_cluster::controller::raft_node::{Input, RaftNode};
-use coreline_io::Runtime;
 use std::time::Duration;
 
 /// How long a leader that stops waits for its successor.
 const SUCCESSOR_WITHIN: Duration = Duration::from_millis(300);
 
-impl<R: Runtime> Quorum<R> {
+impl Quorum {
     /// Returns the numbers in Raft of the other voters that answer. The one with most entries comes last.
     fn successors(&self) -> Vec<u64> {
         let (mut others, now) = (self.node.replica().raft(RaftNode::progress), self.node.now());

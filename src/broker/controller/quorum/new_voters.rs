@@ -10,7 +10,6 @@ use coreline_config::Endpoint;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_formats::log::partition_metadata;
-use coreline_io::Runtime;
 use std::time::Duration;
 
 /// How long a new voter may take to catch up.
@@ -24,7 +23,7 @@ const NAMES_NO_OTHER: &str = "list no other controller, so with an empty disk it
      separate cluster. List several controllers in controller.quorum.bootstrap.servers or controller.quorum.voters on \
      that node, and restart it";
 
-impl<R: Runtime> Quorum<R> {
+impl Quorum {
     /// Adds voters and removes others, by their numbers in Raft, in one step. Each new voter must answer at its
     /// address, and have caught up with the metadata: the second voter of a quorum, for example, is needed for every
     /// later change, so a wrong address would stop the metadata for good.

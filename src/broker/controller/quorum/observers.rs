@@ -8,13 +8,12 @@ use coreline_cluster::controller::quorum_followers::Progress;
 use coreline_cluster::controller::quorum_recovery::advice_for_two_histories;
 use coreline_cluster::controller::raft_node::RaftNode;
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Runtime;
 use futures_util::future::select;
 use raft::eraftpb::Message;
 use std::pin::pin;
 use std::time::Duration;
 
-impl<R: Runtime> Quorum<R> {
+impl Quorum {
     /// Returns why an observer that lacks the entry `next` cannot follow: it does not support the levels of this
     /// cluster, or has entries that this cluster has never committed. Without an answer it would wait for ever, and its
     /// registration with it.

@@ -4,14 +4,14 @@ use super::Quorum;
 use crate::controller::node::FULL_DISK_RETRY;
 use crate::fatal::ExitReason;
 use coreline_cluster::controller::raft_node::{ELECTION_TICKS, Input, RaftNode};
-use coreline_io::{IoErrorKind, Runtime};
+use coreline_io::IoErrorKind;
 use std::rc::Rc;
 
 /// The disk of a leader hangs if for this many ticks it has not stored what most other voters have stored: by default,
 /// for three seconds.
 const HANGS_AFTER: usize = 4 * ELECTION_TICKS;
 
-impl<R: Runtime> Quorum<R> {
+impl Quorum {
     /// Lets time pass for Raft, as long as there are other voters. A quorum of one does nothing while it is idle.
     pub(crate) async fn tick(&self) {
         let replica = Rc::clone(self.node.replica());

@@ -18,7 +18,7 @@ const LEAVES_WITHIN: Duration = Duration::from_millis(1500);
 /// How often that time begins while the new leaders are still catching up. The controller stops waiting for them a little earlier.
 const ROUNDS_MAX: usize = 5;
 
-impl<R: Runtime> OwnBroker<R> {
+impl OwnBroker {
     /// Has clients sent elsewhere, before this broker stops: its partitions get other leaders. Returns once all shards
     /// know them, or when the time is over; they get no metadata after that. Another call does nothing.
     pub(crate) async fn stop_serving(&self) {
@@ -38,7 +38,7 @@ impl ControllerHandle {
     /// Waits until the node is asked to stop, and then until clients are sent to other brokers, if there are any. Until
     /// then, the node serves clients, and leaders wait for the positions of its replicas: producers with `acks=all` must
     /// not notice that a broker is restarted.
-    pub async fn has_left<R: Runtime>(&self, runtime: &R, config: &BrokerConfig, shutdown: &Shutdown) {
+    pub async fn has_left(&self, runtime: &Runtime, config: &BrokerConfig, shutdown: &Shutdown) {
         shutdown.requested().await;
         if config.quorum.is_alone() {
             return;
@@ -52,7 +52,7 @@ impl ControllerHandle {
     }
 
     /// Waits as long as a broker that stops may take to leave.
-    async fn time_to_leave<R: Runtime>(&self, runtime: &R) {
+    async fn time_to_leave(&self, runtime: &Runtime) {
         for _ in 0..ROUNDS_MAX {
             let before = self.late_hand_overs();
             runtime.sleep(LEAVES_WITHIN).await;

@@ -2,7 +2,6 @@
 
 use super::OwnBroker;
 use coreline_cluster::controller::broker_sessions::DiskState;
-use coreline_io::Runtime;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ const LOOK: Duration = Duration::from_secs(1);
 /// round among disks that are nearly full.
 const ROOM_FOR: Duration = Duration::from_secs(60);
 
-impl<R: Runtime> OwnBroker<R> {
+impl OwnBroker {
     /// Looks again and again whether the disk of this broker is full, until the broker stops. Its heartbeats tell it. A node
     /// that is a cluster of its own has nobody to tell.
     pub(crate) async fn watch_disk(self: Rc<Self>, is_full: impl AsyncFn() -> bool) {

@@ -3,7 +3,6 @@
 use super::OwnBroker;
 use crate::fatal::ExitReason;
 use coreline_cluster::controller::{Command, Outcome};
-use coreline_io::Runtime;
 use futures_util::future::{Either, select};
 use std::pin::pin;
 use std::rc::Rc;
@@ -12,7 +11,7 @@ use std::time::Duration;
 /// How long a heartbeat may take, including the search for the leader. After that the next one is due.
 const HEARTBEAT_WITHIN: Duration = Duration::from_secs(3);
 
-impl<R: Runtime> OwnBroker<R> {
+impl OwnBroker {
     /// Tells the active controller that this broker serves clients, again and again until the node stops. The next active
     /// controller is told at once: until it has heard of the in-sync replicas, the high watermark may stand still. A node
     /// that is a cluster of its own has nobody to tell.

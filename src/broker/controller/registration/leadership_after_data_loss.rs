@@ -9,7 +9,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::log::journal::salvage::{LEFT_FILE, LogEnd, LogEnds, decode_log_ends};
 use coreline_formats::log::log_config::Durability;
-use coreline_io::{IoErrorKind, Runtime};
+use coreline_io::IoErrorKind;
 use coreline_store::{may_lack_unsynced, note_start_of_machine};
 use std::path::Path;
 use std::time::Duration;
@@ -33,7 +33,7 @@ pub(super) enum Risk {
 #[derive(Debug)]
 pub(super) struct Replaced;
 
-impl<R: Runtime> OwnBroker<R> {
+impl OwnBroker {
     /// Leaves the replicas that may lead partitions of topics with `durability=written`, if this machine has lost its
     /// power: the broker may lack records that it has acknowledged. It is fenced until its first heartbeat, so nobody
     /// has elected it since. Where no other replica can lead, it stays.

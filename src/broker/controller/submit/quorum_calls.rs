@@ -12,7 +12,6 @@ use coreline_cluster::controller::voters::Voter;
 use coreline_cluster::controller::{Command, CommandError};
 use coreline_config::Endpoint;
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Runtime;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -23,7 +22,7 @@ const RETRY: Duration = Duration::from_millis(100);
 /// The pause before this voter's address is sent again.
 const ADDRESS_RETRY: Duration = Duration::from_millis(500);
 
-impl<R: Runtime> Submitter<R> {
+impl Submitter {
     /// Has the leader answer a question or change the voters.
     pub(crate) async fn call_quorum(&self, call: QuorumCall) -> QuorumAnswer {
         let until = self.node.now() + WITHIN;

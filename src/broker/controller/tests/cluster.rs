@@ -20,7 +20,7 @@ use coreline_cluster::controller::raft_node::{Input, RaftNode};
 use coreline_cluster::controller::records::encode_records;
 use coreline_cluster::controller::voters::Voter;
 use coreline_config::{Endpoint, Listener, NamedController, QuorumConfig};
-use coreline_io::{ListenOptions, Listener as _, Net, Stream as _};
+use coreline_io::{ListenOptions, Runtime, Stream as _};
 use coreline_shards::ShardId;
 use std::net::SocketAddr;
 use uuid::Uuid;
@@ -98,7 +98,7 @@ fn format_directory(node: &SimNode, id: i32, cluster_id: &str, directory: u128) 
 }
 
 /// Runs a process: its controller, its broker, and clients.
-async fn run_process(rt: SimRuntime, config: Arc<BrokerConfig>, running: Running, work: Rc<Workload>) {
+async fn run_process(rt: Runtime, config: Arc<BrokerConfig>, running: Running, work: Rc<Workload>) {
     let log_bytes = work.log_bytes.get();
     let opened = Controller::open_with(rt.clone(), Arc::clone(&config), fatal(), helpers(), log_bytes).await;
     let controller = opened.expect("the directory is formatted");
@@ -130,7 +130,7 @@ async fn run_process(rt: SimRuntime, config: Arc<BrokerConfig>, running: Running
 }
 
 /// Accepts connections to the broker, and answers nothing. Closes them after a time, if there is one.
-async fn accept_connections(rt: SimRuntime, login_within: Option<Duration>, work: Rc<Workload>) {
+async fn accept_connections(rt: Runtime, login_within: Option<Duration>, work: Rc<Workload>) {
     let address = SocketAddr::new(rt.ip(), BROKER_PORT);
     let listener = rt.listen(address, ListenOptions::default()).await.expect("the port is free");
     let mut open = Vec::new();
@@ -150,7 +150,7 @@ async fn accept_connections(rt: SimRuntime, login_within: Option<Duration>, work
 
 /// Creates and deletes topics, and allocates ids. All clients share the names, so each depends on what the others were
 /// told through other nodes.
-async fn run_client(rt: SimRuntime, handle: ControllerHandle, work: Rc<Workload>) {
+async fn run_client(rt: Runtime, handle: ControllerHandle, work: Rc<Workload>) {
     loop {
         rt.sleep(Duration::from_millis(work.rng.below(200))).await;
         if work.is_paused.get() {
@@ -283,7 +283,7 @@ impl Cluster {
     }
 
     /// Returns the controller of a node.
-    fn controller(&self, at: usize) -> Rc<Controller<SimRuntime>> {
+    fn controller(&self, at: usize) -> Rc<Controller> {
         let running = self.machines[at].running.borrow();
         running.as_ref().map(|(controller, _)| Rc::clone(controller)).expect("the node runs")
     }
@@ -627,7 +627,7 @@ fn a_node_that_has_not_read_its_metadata_yet_does_not_look_like_a_new_one() {
     let Machine { node, config, .. } = &cluster.machines[1];
     format_directory(node, 2, CLUSTER, 2);
     let config = Arc::clone(config);
-    let nodes = on_node(&cluster.world, node, async move |rt: SimRuntime| {
+    let nodes = on_node(&cluster.world, node, async move |rt: Runtime| {
         let opened = Controller::open_with(rt.clone(), Arc::clone(&config), fatal(), helpers(), LOG_BYTES);
         let controller = opened.await.expect("the directory is formatted");
         serve_nodes(&rt, ShardId(0), &config, &controller, (ServerSecurity::plaintext(), Rc::default()), None)

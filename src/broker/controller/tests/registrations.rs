@@ -4,14 +4,15 @@ use super::*;
 use coreline_cluster::controller::Member;
 use coreline_cluster::controller::raft_log::decode_snapshot;
 use coreline_config::Endpoint;
+use coreline_io::Runtime;
 use std::path::PathBuf;
 
-async fn register(controller: &Controller<SimRuntime>) {
+async fn register(controller: &Controller) {
     controller.broker().register(Endpoint { host: "h".into(), port: 9 }, Vec::new()).await.expect("registers");
 }
 
 /// Opens the metadata and registers the node, as a start does before it serves anyone.
-async fn serve(rt: SimRuntime) -> Opened {
+async fn serve(rt: Runtime) -> Opened {
     let (controller, handle) = open(rt, LOG_BYTES_MAX).await.expect("opens");
     register(&controller).await;
     (controller, handle)

@@ -24,7 +24,6 @@ use coreline_coordinators::unreadable::Unreadable;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::{ProducerEpoch, ProducerId};
 use coreline_formats::protocol::ApiKey;
-use coreline_io::Runtime;
 use coreline_shards::activity::Work;
 use coreline_store::MarkerHook;
 use rebalance_log::RebalanceLog;
@@ -34,14 +33,14 @@ use std::sync::Arc;
 use topics::TopicsView;
 
 /// The group coordinators of a shard.
-pub(crate) type Groups<R> = Coordinators<R, GroupKind>;
+pub(crate) type Groups = Coordinators<GroupKind>;
 
 /// The error message for a group that is not described because of its topics.
 pub(crate) const HIDDEN_TOPICS: &str =
     "The group has described topic(s) that the client is not authorized to describe.";
 
 /// Checks that the cluster has enabled the feature of a type of groups.
-pub(crate) fn require_feature<R: Runtime>(groups: &Groups<R>, feature: &str) -> Result<(), CommandError> {
+pub(crate) fn require_feature(groups: &Groups, feature: &str) -> Result<(), CommandError> {
     if groups.shard().image().features.level(feature) > 0 {
         return Ok(());
     }
@@ -53,7 +52,7 @@ pub(crate) fn require_feature<R: Runtime>(groups: &Groups<R>, feature: &str) -> 
 
 /// Starts the group coordinators of a shard. They are notified of transaction markers in their partitions, which end
 /// transactions with committed offsets. Their rebalances are counted and logged.
-pub(crate) fn start<R: Runtime>(shard: &Rc<Shard<R>>) -> Rc<Groups<R>> {
+pub(crate) fn start(shard: &Rc<Shard>) -> Rc<Groups> {
     let groups = Coordinators::new(Rc::clone(shard), GroupKind::new(&shard.config));
     let (log, clock, meters) = (RebalanceLog::default(), shard.runtime.clone(), Rc::clone(&shard.meters));
     groups.on_order(Box::new(move |_, rebalance| {

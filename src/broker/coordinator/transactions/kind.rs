@@ -12,12 +12,11 @@ use coreline_coordinators::transactions::{
 };
 use coreline_coordinators::unreadable::Unreadable;
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Runtime;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 /// The transaction coordinators of a shard.
-pub(crate) type Transactions<R> = Coordinators<R, TransactionKind>;
+pub(crate) type Transactions = Coordinators<TransactionKind>;
 
 /// What transaction coordinators know about the cluster.
 pub(crate) struct TransactionKind {
@@ -53,7 +52,7 @@ impl TransactionKind {
     }
 }
 
-impl<R: Runtime> Transactions<R> {
+impl Transactions {
     /// Returns a number that changes whenever a coordinator of this shard decides to commit.
     pub(crate) fn commits(&self) -> u64 {
         self.kind.commits.get()

@@ -17,7 +17,7 @@ use coreline_coordinators::transactions::{Event, Order, TopicPartition};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::protocol::codec::text;
-use coreline_io::{Monotonic, Runtime, TaskGroup};
+use coreline_io::{Monotonic, TaskGroup};
 use coreline_store::TxnMarker;
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use std::cell::{Cell, RefCell};
@@ -68,7 +68,7 @@ impl PendingOrder {
 
     /// Adds the partitions of deleted topics that still need a marker, and returns them. This comes last, so that it sees each
     /// deletion that has happened while the other markers were written.
-    fn add_deleted<R: Runtime>(&self, transactions: &Transactions<R>, image: &ClusterImage) -> Vec<TopicPartition> {
+    fn add_deleted(&self, transactions: &Transactions, image: &ClusterImage) -> Vec<TopicPartition> {
         let extent = || transactions.look_at(self.coordinator, |machine| machine.extent_of(&self.order.id)).flatten();
         let Some((start_ms, partitions)) = image.has_former_names().then(extent).flatten() else { return Vec::new() };
         let mut further = further_partitions(image, start_ms, &partitions);
@@ -94,8 +94,8 @@ struct Queue {
 }
 
 /// Carries out the orders of a shard's transaction coordinators.
-pub(super) struct MarkerWriter<R: Runtime> {
-    transactions: Weak<Transactions<R>>,
+pub(super) struct MarkerWriter {
+    transactions: Weak<Transactions>,
     queues: RefCell<BTreeMap<BrokerId, Rc<Queue>>>,
     /// The number of the newest order of each transactional id, until it is carried out. An older order, from before the
     /// coordinator was loaded again, must not be carried out: its markers might end the next transaction.
@@ -103,8 +103,8 @@ pub(super) struct MarkerWriter<R: Runtime> {
     last_number: Cell<u64>,
 }
 
-impl<R: Runtime> MarkerWriter<R> {
-    pub(super) fn new(transactions: Weak<Transactions<R>>) -> Self {
+impl MarkerWriter {
+    pub(super) fn new(transactions: Weak<Transactions>) -> Self {
         let (queues, newest, last_number) = (RefCell::default(), RefCell::default(), Cell::new(0));
         Self { transactions, queues, newest, last_number }
     }
@@ -152,7 +152,7 @@ impl<R: Runtime> MarkerWriter<R> {
     }
 
     /// Adds parts to the queues of the brokers that lead their partitions now.
-    fn gather(self: &Rc<Self>, transactions: &Rc<Transactions<R>>, parts: Vec<Part>) {
+    fn gather(self: &Rc<Self>, transactions: &Rc<Transactions>, parts: Vec<Part>) {
         let (image, here) = (transactions.shard().image(), transactions.shard().node_id());
         for Part { order, partitions } in parts {
             let mut by_broker: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
@@ -170,7 +170,7 @@ impl<R: Runtime> MarkerWriter<R> {
         }
     }
 
-    fn enqueue(self: &Rc<Self>, transactions: &Rc<Transactions<R>>, broker: BrokerId, part: Part) {
+    fn enqueue(self: &Rc<Self>, transactions: &Rc<Transactions>, broker: BrokerId, part: Part) {
         let queue = Rc::clone(self.queues.borrow_mut().entry(broker).or_default());
         queue.gathered.borrow_mut().push(part);
         if !queue.writing.replace(true) {
@@ -186,7 +186,7 @@ impl<R: Runtime> MarkerWriter<R> {
     /// Returns true if an order must still be carried out. The coordinator of the next leader epoch orders the markers
     /// itself. Another broker may have led in between, and have completed the transaction: the late result of this order
     /// would then complete the producer's next transaction, whose markers are not written yet.
-    fn is_due(&self, transactions: &Transactions<R>, order: &PendingOrder) -> bool {
+    fn is_due(&self, transactions: &Transactions, order: &PendingOrder) -> bool {
         if !self.is_newest(order) {
             return false;
         }
@@ -197,7 +197,7 @@ impl<R: Runtime> MarkerWriter<R> {
         is_hosted
     }
 
-    async fn write_rounds(self: Rc<Self>, transactions: Rc<Transactions<R>>, broker: BrokerId, queue: Rc<Queue>) {
+    async fn write_rounds(self: Rc<Self>, transactions: Rc<Transactions>, broker: BrokerId, queue: Rc<Queue>) {
         let runtime = &transactions.shard().runtime;
         // Let other tasks add their orders to the first round.
         runtime.yield_now().await;
@@ -228,7 +228,7 @@ impl<R: Runtime> MarkerWriter<R> {
     }
 
     /// Completes the orders whose last markers were written in this round. Adds what has failed to a later round.
-    fn take_codes(self: &Rc<Self>, transactions: &Rc<Transactions<R>>, round: Vec<Part>, codes: Vec<Vec<ErrorCode>>) {
+    fn take_codes(self: &Rc<Self>, transactions: &Rc<Transactions>, round: Vec<Part>, codes: Vec<Vec<ErrorCode>>) {
         let shard = transactions.shard();
         let (image, now) = (shard.image(), shard.runtime.now());
         let has_others = image.brokers.len() > 1;
@@ -266,7 +266,7 @@ impl<R: Runtime> MarkerWriter<R> {
     }
 
     /// Adds failed parts to a later round. Others need not wait for them.
-    fn retry_later(self: &Rc<Self>, transactions: &Rc<Transactions<R>>, failed: Vec<Part>) {
+    fn retry_later(self: &Rc<Self>, transactions: &Rc<Transactions>, failed: Vec<Part>) {
         let (this, transactions) = (Rc::clone(self), Rc::clone(transactions));
         let runtime = transactions.shard().runtime.clone();
         let newest = failed.iter().map(|part| part.order.given).max().unwrap_or_default();
@@ -287,7 +287,7 @@ fn leads_none(image: &ClusterImage, broker: BrokerId, round: &[Part]) -> bool {
 
 /// Writes the markers of a round on the broker that leads the partitions. Returns a code for each partition of each
 /// part, or `None` if the broker has not answered.
-async fn write_round<R: Runtime>(shard: &Shard<R>, broker: BrokerId, round: &[Part]) -> Option<Vec<Vec<ErrorCode>>> {
+async fn write_round(shard: &Shard, broker: BrokerId, round: &[Part]) -> Option<Vec<Vec<ErrorCode>>> {
     if broker == shard.node_id() {
         return Some(write_here(shard, round).await);
     }
@@ -309,7 +309,7 @@ async fn write_round<R: Runtime>(shard: &Shard<R>, broker: BrokerId, round: &[Pa
     Some(round.iter().map(codes).collect())
 }
 
-async fn write_here<R: Runtime>(shard: &Shard<R>, round: &[Part]) -> Vec<Vec<ErrorCode>> {
+async fn write_here(shard: &Shard, round: &[Part]) -> Vec<Vec<ErrorCode>> {
     let image = shard.image();
     let mut markers = Vec::new();
     // Returns the position of the partition's marker; `None` if the partition does not exist.

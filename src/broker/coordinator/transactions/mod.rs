@@ -28,13 +28,12 @@ pub(crate) use verify::{AddPartitionsOnAppend, VerifyPartitions, add_or_verify};
 
 use crate::Shard;
 use crate::coordinator::Coordinators;
-use coreline_io::Runtime;
 use kind::TransactionKind;
 use marker_writer::MarkerWriter;
 use std::rc::Rc;
 
 /// Starts the transaction coordinators of a shard, and the writer that carries out their orders.
-pub(crate) fn start<R: Runtime>(shard: &Rc<Shard<R>>) -> Rc<Transactions<R>> {
+pub(crate) fn start(shard: &Rc<Shard>) -> Rc<Transactions> {
     let transactions = Coordinators::new(Rc::clone(shard), TransactionKind::new(&shard.config));
     let writer = Rc::new(MarkerWriter::new(Rc::downgrade(&transactions)));
     let joining = Rc::clone(&writer);

@@ -9,7 +9,6 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::MARKERS_WITH_TRANSACTION_VERSION;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use kafka_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use kafka_protocol::messages::write_txn_markers_request::WritableTxnMarker;
 use kafka_protocol::messages::{
@@ -31,8 +30,8 @@ pub(super) type MarkerCodes = HashMap<(i64, String, i32), ErrorCode>;
 
 /// Has another broker write markers. Returns `None` if it has not answered before it `is_replaced`, or in time: the markers
 /// may be written or not.
-pub(super) async fn write_markers<R: Runtime>(
-    shard: &Shard<R>,
+pub(super) async fn write_markers(
+    shard: &Shard,
     broker: BrokerId,
     markers: Vec<WritableTxnMarker>,
     is_replaced: impl Fn(&ClusterImage) -> bool,
@@ -75,8 +74,8 @@ pub(super) async fn write_markers<R: Runtime>(
 ///
 /// # Errors
 /// `COORDINATOR_NOT_AVAILABLE` or `COORDINATOR_LOAD_IN_PROGRESS`: the client tries again.
-pub(super) async fn add_partitions<R: Runtime>(
-    shard: &Shard<R>,
+pub(super) async fn add_partitions(
+    shard: &Shard,
     coordinator: BrokerId,
     (id, producer): (&str, Producer),
     partitions: &[TopicPartition],

@@ -10,7 +10,6 @@ use coreline_coordinators::coordinator::Client;
 use coreline_coordinators::transactions::{Producer, Request, Response, TopicPartition};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, PartitionId, ProducerEpoch, ProducerId};
-use coreline_io::Runtime;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -32,10 +31,7 @@ pub(crate) struct VerifyPartitions {
 
 /// Has the coordinator add or verify partitions. Returns a code for each partition, in order. `NONE` means that the
 /// coordinator has committed that the partition is in the transaction, or that verification is switched off.
-pub(crate) async fn add_or_verify<R: Runtime>(
-    transactions: &Rc<Transactions<R>>,
-    asked: VerifyPartitions,
-) -> Vec<ErrorCode> {
+pub(crate) async fn add_or_verify(transactions: &Rc<Transactions>, asked: VerifyPartitions) -> Vec<ErrorCode> {
     let (shard, image) = (transactions.shard(), transactions.shard().image());
     let dynamic = dynamic_values(&image, shard.node_id());
     if asked.verify_only && !shard.config.flag(dynamic, "transaction.partition.verification.enable") {
@@ -49,8 +45,7 @@ pub(crate) async fn add_or_verify<R: Runtime>(
         Some(Ok(broker)) => {
             let of = (asked.transactional_id.as_str(), producer);
             let is_replaced = |image: &ClusterImage| {
-                let partition =
-                    Transactions::<R>::holder(image, of.0).and_then(|(topic, index)| topic.partition(index));
+                let partition = Transactions::holder(image, of.0).and_then(|(topic, index)| topic.partition(index));
                 partition.and_then(|partition| image.leader_of(partition)) != Some(broker)
             };
             other_brokers::add_partitions(shard, broker, of, &partitions, asked.verify_only, is_replaced).await
@@ -71,9 +66,9 @@ pub(crate) async fn add_or_verify<R: Runtime>(
 
 /// Returns the other broker that runs the coordinator of a transactional id, or the error that nobody runs it now.
 /// Returns `None` if this broker does.
-fn coordinator_elsewhere<R: Runtime>(transactions: &Transactions<R>, id: &str) -> Option<Result<BrokerId, ErrorCode>> {
+fn coordinator_elsewhere(transactions: &Transactions, id: &str) -> Option<Result<BrokerId, ErrorCode>> {
     let (shard, image) = (transactions.shard(), transactions.shard().image());
-    let (topic, index) = Transactions::<R>::holder(&image, id)?;
+    let (topic, index) = Transactions::holder(&image, id)?;
     let partition = topic.partition(index)?;
     if partition.leader == shard.node_id() {
         return None;
@@ -81,8 +76,8 @@ fn coordinator_elsewhere<R: Runtime>(transactions: &Transactions<R>, id: &str) -
     Some(image.leader_of(partition).ok_or(ErrorCode::CoordinatorNotAvailable))
 }
 
-async fn add_here<R: Runtime>(
-    transactions: &Rc<Transactions<R>>,
+async fn add_here(
+    transactions: &Rc<Transactions>,
     id: Arc<str>,
     producer: Producer,
     partitions: Vec<TopicPartition>,
@@ -106,7 +101,7 @@ pub(crate) struct AddPartitionsOnAppend {
 impl AddPartitionsOnAppend {
     /// Creates the request. Returns `None` if the partitions must only be verified, or unless all of them and the
     /// coordinator's partition are on this shard and have no other replicas.
-    pub(crate) fn new<R: Runtime>(transactions: &Transactions<R>, asked: &VerifyPartitions) -> Option<Self> {
+    pub(crate) fn new(transactions: &Transactions, asked: &VerifyPartitions) -> Option<Self> {
         let (shard, image) = (transactions.shard(), transactions.shard().image());
         if asked.verify_only {
             return None;
@@ -127,9 +122,9 @@ impl AddPartitionsOnAppend {
     /// Adds the partitions and calls `append` with the outcome. On success, `append` appends at most `bytes` to the partitions
     /// before it returns; these records are committed together with the addition, or refused with it. Returns the result of
     /// `append`, or `None` when the node stops.
-    pub(crate) async fn add_and_append<R: Runtime, T: 'static>(
+    pub(crate) async fn add_and_append<T: 'static>(
         self,
-        transactions: &Rc<Transactions<R>>,
+        transactions: &Rc<Transactions>,
         bytes: usize,
         append: impl FnOnce(Result<(), ErrorCode>) -> T + 'static,
     ) -> Option<T> {

@@ -6,14 +6,13 @@ use coreline_cluster::controller::core_balancing::PartitionLoad;
 use coreline_cluster::stalls::write_times::WriteTimes;
 use coreline_formats::ids::{Offset, PartitionId, TopicId};
 use coreline_formats::protocol::compact_topic::JournalErasure;
-use coreline_io::Runtime;
 use coreline_pacing::fair_share::disk_window::DeviceModel;
 use coreline_store::{LogStore, Patience, ReadError, StoreError, StoreStats, Survey, TopicIntake};
 use futures_util::future::{FutureExt, LocalBoxFuture, join_all, select_all};
 use std::rc::Rc;
 use std::time::Duration;
 
-impl<R: Runtime> Stores<R> {
+impl Stores {
     /// See [`LogStore::schemas`]. All stores have the same.
     pub(crate) fn schemas(&self) -> coreline_formats::log::schema_ids::KnownSchemas {
         self.all().next().map(|(store, _)| store.schemas()).unwrap_or_default()
@@ -197,7 +196,7 @@ impl<R: Runtime> Stores<R> {
     /// As there.
     pub(crate) async fn shutdown_within(&self, time: Duration) -> Result<(), StoreError> {
         self.several().into_iter().for_each(|shard| shard.is_closed.set(true));
-        let close = async |(store, alarm): (&Rc<LogStore<R>>, _)| {
+        let close = async |(store, alarm): (&Rc<LogStore>, _)| {
             patiently(alarm, Patience::UntilOffline, store.shutdown_within(time)).await.unwrap_or(Ok(()))
         };
         join_all(self.all().map(close)).await.into_iter().collect()

@@ -3,7 +3,6 @@
 use super::{Layout, Stores};
 use bytes::BytesMut;
 use coreline_formats::ids::{Offset, PartitionId};
-use coreline_io::Runtime;
 use coreline_store::{Append, AppendError, AppendOrigin, Committed, LogStore, Patience, TxnAppend, TxnMarker};
 use futures_util::future::Either;
 use std::pin::pin;
@@ -17,7 +16,7 @@ async fn in_turn<T>(writes: Vec<impl Future<Output = T>>) -> Vec<T> {
     results
 }
 
-impl<R: Runtime> Stores<R> {
+impl Stores {
     /// See [`LogStore::append_each`].
     pub(crate) fn append_each<I: ExactSizeIterator<Item = (PartitionId, BytesMut, TxnAppend)>>(
         &self,
@@ -65,7 +64,7 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// Returns the store that has all these partitions. One group commit is on one disk.
-    fn common(&self, mut ids: impl Iterator<Item = PartitionId>) -> Option<&Rc<LogStore<R>>> {
+    fn common(&self, mut ids: impl Iterator<Item = PartitionId>) -> Option<&Rc<LogStore>> {
         if let Layout::One(store) = &self.0 {
             return Some(store);
         }

@@ -6,7 +6,6 @@ use coreline_config::{BrokerConfig, DynamicValues};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};
 use coreline_formats::log::log_config::LogConfig;
-use coreline_io::Runtime;
 use coreline_store::{Alarm, CleanerOptions, Handed, LogStore, PartitionSpec, Patience, Routed, StoreError, Withdrawn};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -25,7 +24,7 @@ pub(super) async fn patiently<T>(
     }
 }
 
-impl<R: Runtime> Stores<R> {
+impl Stores {
     /// See [`LogStore::assign`]. With several disks, a new replica has no store before [`Self::place`].
     pub fn assign(&self, spec: PartitionSpec) {
         spec.config.tiering.inspect(|_| self.1.begins());
@@ -43,7 +42,7 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// Changes a spec wherever it is: during a move two stores have it, and none has that of a parked partition.
-    fn change(&self, id: PartitionId, stored: impl Fn(&LogStore<R>), parked: impl FnOnce(&mut PartitionSpec)) {
+    fn change(&self, id: PartitionId, stored: impl Fn(&LogStore), parked: impl FnOnce(&mut PartitionSpec)) {
         let Some(shard) = self.several() else { return self.all().for_each(|(store, _)| stored(store)) };
         let switched = shard.switch.get().filter(|switch| switch.id == id).map(|switch| [switch.from, switch.to]);
         let disks = switched.into_iter().flatten().chain(shard.route(id).filter(|_| switched.is_none()));
@@ -190,7 +189,7 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// Not by its route: a deletion removes that, and then waits until the store has the partition back or has handed it over.
-    fn holder_of(&self, withdrawn: &Withdrawn) -> Option<Routed<'_, R>> {
+    fn holder_of(&self, withdrawn: &Withdrawn) -> Option<Routed<'_>> {
         self.of(withdrawn.id()).or_else(|| self.all().find(|(store, _)| store.spec(withdrawn.id()).is_some()))
     }
 

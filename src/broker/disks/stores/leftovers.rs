@@ -22,9 +22,9 @@ pub(crate) struct Leftovers {
     pub(crate) disks: std::collections::BTreeSet<u16>,
 }
 
-impl<R: Runtime> Stores<R> {
+impl Stores {
     /// Returns the stores whose disks are online, each with the index of its disk.
-    fn by_disk(&self) -> Vec<(u16, &Rc<LogStore<R>>)> {
+    fn by_disk(&self) -> Vec<(u16, &Rc<LogStore>)> {
         match &self.0 {
             Layout::One(store) => vec![(0, store)],
             Layout::Several(shard) => shard.stores().collect(),
@@ -69,7 +69,7 @@ impl<R: Runtime> Stores<R> {
     /// [`LogStore::drop_kept_aside`]. The step keeps the hold until it ends, also if the disk hangs meanwhile.
     pub(crate) async fn remove_leftovers(
         &self,
-        rt: &R,
+        rt: &Runtime,
         (id, disk, hold): (PartitionId, u16, Arc<LoadHold>),
         topic: Option<Arc<str>>,
     ) -> Result<(), String> {

@@ -20,36 +20,35 @@ pub use whole_log::WholeLog;
 
 use super::shard_disks::ShardDisks;
 use coreline_formats::ids::PartitionId;
-use coreline_io::Runtime;
 use coreline_store::{LogStore, PartitionLog, Routed};
 use std::rc::Rc;
 
 /// The stores of one shard. Owned by the shard, and lives as long as the shard.
-pub struct Stores<R: Runtime>(Layout<R>, Rc<whole_log::Tiering<R>>);
+pub struct Stores(Layout, Rc<whole_log::Tiering>);
 
-enum Layout<R: Runtime> {
-    One(Rc<LogStore<R>>),
-    Several(Rc<ShardDisks<R>>),
+enum Layout {
+    One(Rc<LogStore>),
+    Several(Rc<ShardDisks>),
 }
 
-impl<R: Runtime> std::fmt::Debug for Stores<R> {
+impl std::fmt::Debug for Stores {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_list().entries(self.all().map(|(store, _)| store)).finish()
     }
 }
 
-impl<R: Runtime> Stores<R> {
+impl Stores {
     /// Creates the stores of a shard on a node with one log directory.
-    pub fn one(store: Rc<LogStore<R>>) -> Rc<Self> {
+    pub fn one(store: Rc<LogStore>) -> Rc<Self> {
         Rc::new(Self(Layout::One(store), Rc::default()))
     }
 
-    pub(crate) fn of_several(disks: Rc<ShardDisks<R>>) -> Rc<Self> {
+    pub(crate) fn of_several(disks: Rc<ShardDisks>) -> Rc<Self> {
         Rc::new(Self(Layout::Several(disks), Rc::default()))
     }
 
     /// Returns the disks of the shard; `None` on a node with one log directory.
-    pub const fn several(&self) -> Option<&Rc<ShardDisks<R>>> {
+    pub const fn several(&self) -> Option<&Rc<ShardDisks>> {
         match &self.0 {
             Layout::One(_) => None,
             Layout::Several(shard) => Some(shard),
@@ -63,7 +62,7 @@ impl<R: Runtime> Stores<R> {
 
     /// Returns the log of a partition.
     #[inline]
-    pub fn log(&self, id: PartitionId) -> WholeLog<'_, R> {
+    pub fn log(&self, id: PartitionId) -> WholeLog<'_> {
         let local = match &self.0 {
             Layout::One(store) => store.log(id),
             Layout::Several(shard) => PartitionLog::routed(&**shard, id),
@@ -73,12 +72,12 @@ impl<R: Runtime> Stores<R> {
 
     /// Returns the store of a partition, unless its disk is offline.
     #[inline]
-    fn of(&self, id: PartitionId) -> Option<Routed<'_, R>> {
+    fn of(&self, id: PartitionId) -> Option<Routed<'_>> {
         self.log(id).store()
     }
 
     /// Returns the stores whose disks are online.
-    fn all(&self) -> impl Iterator<Item = Routed<'_, R>> {
+    fn all(&self) -> impl Iterator<Item = Routed<'_>> {
         let only = if let Layout::One(store) = &self.0 { Some((store, None)) } else { None };
         let several =
             self.several().into_iter().flat_map(|shard| shard.stores().filter_map(|(disk, _)| shard.routed(disk)));
@@ -86,7 +85,7 @@ impl<R: Runtime> Stores<R> {
     }
 
     /// Does something with each store, also with those that open later: adds a hook, for example.
-    pub fn set_up(&self, setup: impl Fn(&Rc<LogStore<R>>) + 'static) {
+    pub fn set_up(&self, setup: impl Fn(&Rc<LogStore>) + 'static) {
         self.all().for_each(|(store, _)| setup(store));
         if let Some(shard) = self.several() {
             shard.setups.borrow_mut().push(Rc::new(setup));

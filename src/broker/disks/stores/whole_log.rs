@@ -30,20 +30,20 @@ const FETCH_WITHIN: Duration = Duration::from_millis(100);
 const LOGS_IN_A_STEP: usize = 32;
 
 /// The tiered storage of a shard.
-pub(super) struct Tiering<R: Runtime> {
+pub(super) struct Tiering {
     /// True once any partition was tiered. Until then, a request pays one comparison.
     is_used: Cell<bool>,
     /// Set at startup; `None` if the node has no object store.
-    tiers: OnceCell<Option<(Rc<Tiers<R>>, R)>>,
+    tiers: OnceCell<Option<(Rc<Tiers>, Runtime)>>,
 }
 
-impl<R: Runtime> Default for Tiering<R> {
+impl Default for Tiering {
     fn default() -> Self {
         Self { is_used: Cell::new(false), tiers: OnceCell::new() }
     }
 }
 
-impl<R: Runtime> Tiering<R> {
+impl Tiering {
     /// Notes that a partition is about to get settings with tiered storage.
     pub(super) fn begins(&self) {
         if !self.is_used.replace(true) && self.tiers.get().is_some_and(Option::is_none) {
@@ -55,7 +55,7 @@ impl<R: Runtime> Tiering<R> {
     }
 
     #[inline]
-    fn spec(&self, store: &LogStore<R>, id: PartitionId) -> Option<PartitionSpec> {
+    fn spec(&self, store: &LogStore, id: PartitionId) -> Option<PartitionSpec> {
         if self.is_used.get() { store.tiered_spec(id) } else { None }
     }
 
@@ -70,7 +70,7 @@ impl<R: Runtime> Tiering<R> {
     }
 
     #[inline]
-    fn whole(&self, store: &LogStore<R>, id: PartitionId, ends: EndOffsets) -> EndOffsets {
+    fn whole(&self, store: &LogStore, id: PartitionId, ends: EndOffsets) -> EndOffsets {
         let Some(spec) = self.spec(store, id) else { return ends };
         EndOffsets { log_start: self.start(&spec, ends.log_start).unwrap_or(Offset(0)).min(ends.last_stable), ..ends }
     }
@@ -80,7 +80,7 @@ impl<R: Runtime> Tiering<R> {
         &self,
         spec: &PartitionSpec,
         until: Option<Monotonic>,
-        work: impl AsyncFnOnce(&Rc<Tiers<R>>) -> Result<T, TierError>,
+        work: impl AsyncFnOnce(&Rc<Tiers>) -> Result<T, TierError>,
     ) -> Result<Option<T>, ReadError> {
         let failed = |error: TierError| match error {
             TierError::NotLeader => ReadError::new(ErrorCode::NotLeaderOrFollower, error.to_string()),
@@ -113,29 +113,21 @@ fn too_slow(code: ErrorCode) -> ReadError {
 }
 
 /// The one way to the log of a partition. It has the methods of the local part, on whichever disk that is, and those here.
-pub struct WholeLog<'a, R: Runtime> {
+#[derive(Clone, Copy)]
+pub struct WholeLog<'a> {
     pub(super) id: PartitionId,
-    pub(super) local: PartitionLog<'a, R>,
-    pub(super) tiering: &'a Tiering<R>,
+    pub(super) local: PartitionLog<'a>,
+    pub(super) tiering: &'a Tiering,
 }
 
-// Derived implementations would require `R: Copy`.
-impl<R: Runtime> Copy for WholeLog<'_, R> {}
-
-impl<R: Runtime> Clone for WholeLog<'_, R> {
-    fn clone(&self) -> Self {
-        *self
-    }
-}
-
-impl<R: Runtime> std::fmt::Debug for WholeLog<'_, R> {
+impl std::fmt::Debug for WholeLog<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.local.fmt(f)
     }
 }
 
-impl<'a, R: Runtime> std::ops::Deref for WholeLog<'a, R> {
-    type Target = PartitionLog<'a, R>;
+impl<'a> std::ops::Deref for WholeLog<'a> {
+    type Target = PartitionLog<'a>;
 
     #[inline]
     fn deref(&self) -> &Self::Target {
@@ -143,7 +135,7 @@ impl<'a, R: Runtime> std::ops::Deref for WholeLog<'a, R> {
     }
 }
 
-impl<R: Runtime> WholeLog<'_, R> {
+impl WholeLog<'_> {
     /// Returns the manifest of a tiered partition that this shard leads, if it is in memory.
     pub(crate) fn known_manifest(self) -> Option<Rc<Manifest>> {
         self.tiering.manifest(&self.tiered_spec()?, self.local.local_end_offsets()?.log_start)
@@ -235,7 +227,7 @@ impl<R: Runtime> WholeLog<'_, R> {
         self,
         spec: &PartitionSpec,
         until: Option<Monotonic>,
-        work: impl AsyncFnOnce(&Rc<Tiers<R>>) -> Result<T, TierError>,
+        work: impl AsyncFnOnce(&Rc<Tiers>) -> Result<T, TierError>,
     ) -> Result<Option<T>, ReadError> {
         let result = self.tiering.remote(spec, until, work).await;
         result.map_err(|error| if self.local.store().is_some() { error } else { self.local.refusal() })
@@ -274,7 +266,7 @@ impl<R: Runtime> WholeLog<'_, R> {
                 }
             }
         };
-        let download = async |tiers: &Rc<Tiers<R>>| {
+        let download = async |tiers: &Rc<Tiers>| {
             let manifest = tiers.manifest(id, ends.log_start.0).await?;
             if offset.0 < manifest.start {
                 return Ok((manifest.start, None));
@@ -384,7 +376,7 @@ impl<R: Runtime> WholeLog<'_, R> {
             OffsetFound { offset: Offset(offset), timestamp: -1, leader_epoch: known.unwrap_or(spec.leader_epoch) }
         };
         let mut searched_from = None;
-        let search = async |tiers: &Rc<Tiers<R>>| {
+        let search = async |tiers: &Rc<Tiers>| {
             let manifest = tiers.manifest(id, local_start).await?;
             let remote = match query {
                 OffsetQuery::Earliest => return Ok(Some(at(&manifest, manifest.start))),
@@ -430,7 +422,7 @@ impl<R: Runtime> WholeLog<'_, R> {
             return Ok(local);
         }
         // The epoch has ended before the local part.
-        let find = async |tiers: &Rc<Tiers<R>>| {
+        let find = async |tiers: &Rc<Tiers>| {
             let manifest = tiers.manifest(self.id, local_start.0).await?;
             Ok(manifest.epochs.end_offset_for(epoch, spec.leader_epoch, local.end_offset))
         };
@@ -459,7 +451,7 @@ impl<R: Runtime> WholeLog<'_, R> {
                 format!("offset {to} is not in 0..={high_watermark}"),
             ));
         }
-        let delete = async |tiers: &Rc<Tiers<R>>| tiers.delete_records(self.id, to.0).await;
+        let delete = async |tiers: &Rc<Tiers>| tiers.delete_records(self.id, to.0).await;
         Box::pin(self.remote(&spec, None, delete))
             .await?
             .map(Offset)
@@ -467,14 +459,14 @@ impl<R: Runtime> WholeLog<'_, R> {
     }
 }
 
-impl<R: Runtime> Stores<R> {
+impl Stores {
     /// Sets the tiered storage of the shard, once.
-    pub(crate) fn use_tiers(&self, tiers: Option<Rc<Tiers<R>>>, runtime: &R) {
+    pub(crate) fn use_tiers(&self, tiers: Option<Rc<Tiers>>, runtime: &Runtime) {
         assert!(self.1.tiers.set(tiers.map(|tiers| (tiers, runtime.clone()))).is_ok(), "a shard starts once");
     }
 
     /// Returns the tiered storage of the shard, if the node has an object store.
-    pub(crate) fn tiers(&self) -> Option<Rc<Tiers<R>>> {
+    pub(crate) fn tiers(&self) -> Option<Rc<Tiers>> {
         self.1.tiers.get()?.as_ref().map(|(tiers, _)| Rc::clone(tiers))
     }
 

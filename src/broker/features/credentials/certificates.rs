@@ -2,7 +2,6 @@
 
 use crate::Shard;
 use crate::security::tls::{ExpiryWatch, MirrorExpiryWatch, expiry_warnings};
-use coreline_io::Runtime;
 use coreline_mirror::tls_of_source;
 use coreline_security::certificate_expiry::WARNING_KIND;
 use std::time::Duration;
@@ -11,7 +10,7 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Never returns.
-pub(super) async fn watch<R: Runtime>(shard: &Shard<R>) {
+pub(super) async fn watch(shard: &Shard) {
     let (watch, mut logged) = (ExpiryWatch::default(), Vec::new());
     let mut of_mirrors = MirrorExpiryWatch::default();
     loop {

@@ -4,7 +4,6 @@
 use crate::Shard;
 use crate::security::tls::StoreState;
 use coreline_config::dynamic_stores::listener_of;
-use coreline_io::Runtime;
 use coreline_jobs::{Job, Kind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +15,7 @@ const NEXT_STEP: &str =
     "correct the file or the setting; until then, the broker uses the stores that it has loaded last";
 
 /// Never returns.
-pub(super) async fn watch<R: Runtime>(shard: &Shard<R>) {
+pub(super) async fn watch(shard: &Shard) {
     let mut watched: BTreeMap<String, (Job, StoreState)> = BTreeMap::new();
     loop {
         let own = shard.image().broker_configs.get(&Some(shard.node_id())).cloned().unwrap_or_default();

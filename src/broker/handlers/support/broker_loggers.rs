@@ -8,7 +8,6 @@ use coreline_config::AlterOperation;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Runtime;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig;
 use tracing::Level;
@@ -21,7 +20,7 @@ fn invalid(message: impl Into<String>) -> CommandError {
 }
 
 /// Returns the process of this node, if the resource `name` is this node.
-fn process_of<R: Runtime>(node: &MetadataAccess<'_, R>, name: &str) -> Result<&'static dyn Process, CommandError> {
+fn process_of(node: &MetadataAccess<'_>, name: &str) -> Result<&'static dyn Process, CommandError> {
     match name.parse() {
         Ok(id) if node.node_of(BrokerId(id)) == node.node_id() => {}
         Ok(_) => {
@@ -35,8 +34,8 @@ fn process_of<R: Runtime>(node: &MetadataAccess<'_, R>, name: &str) -> Result<&'
 }
 
 /// Returns all loggers with their levels.
-pub(in crate::handlers) fn describe<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(in crate::handlers) fn describe(
+    node: &MetadataAccess<'_>,
     name: &str,
 ) -> Result<Vec<DescribeConfigsResourceResult>, CommandError> {
     let entry = |(logger, level)| {
@@ -47,8 +46,8 @@ pub(in crate::handlers) fn describe<R: Runtime>(
 }
 
 /// Makes all changes, or none if one is invalid.
-pub(in crate::handlers) fn alter<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(in crate::handlers) fn alter(
+    node: &MetadataAccess<'_>,
     name: &str,
     configs: &[AlterableConfig],
     validate_only: bool,

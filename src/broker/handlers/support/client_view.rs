@@ -7,20 +7,19 @@ use coreline_cluster::controller::{ClusterImage, PartitionImage};
 use coreline_config::ListenerId;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, PartitionId};
-use coreline_io::Runtime;
 use kafka_protocol::messages::BrokerId as CodecId;
 
 /// What the clients of one listener are told about one image.
-pub(in crate::handlers) struct ClientView<'a, R: Runtime> {
-    shard: &'a Shard<R>,
+pub(in crate::handlers) struct ClientView<'a> {
+    shard: &'a Shard,
     image: &'a ClusterImage,
     listener: ListenerId,
     /// The brokers that clients can reach, without those that are fenced.
     pub(in crate::handlers) brokers: Vec<AdvertisedBroker>,
 }
 
-impl<'a, R: Runtime> ClientView<'a, R> {
-    pub(in crate::handlers) fn new(shard: &'a Shard<R>, image: &'a ClusterImage, listener: ListenerId) -> Self {
+impl<'a> ClientView<'a> {
+    pub(in crate::handlers) fn new(shard: &'a Shard, image: &'a ClusterImage, listener: ListenerId) -> Self {
         Self { shard, image, listener, brokers: shard.advertised_brokers(image, listener, false) }
     }
 

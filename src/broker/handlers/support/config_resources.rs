@@ -12,7 +12,6 @@ use coreline_config::{
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::topic_name;
-use coreline_io::Runtime;
 use coreline_security::acl_binding::Operation;
 use coreline_security::{Resource, roles};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,8 +23,8 @@ fn refuse<T>(code: ErrorCode, message: String) -> Result<T, CommandError> {
 }
 
 /// Checks that the client may do something with the settings of a resource. Those of brokers belong to the cluster.
-pub(in crate::handlers) fn check_rights<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(in crate::handlers) fn check_rights(
+    node: &MetadataAccess<'_>,
     operation: Operation,
     kind: i8,
     name: &str,
@@ -41,8 +40,8 @@ pub(in crate::handlers) fn check_rights<R: Runtime>(
 
 /// Returns the resource that a request names. Refuses invalid names, other brokers, and types of resources without a
 /// configuration.
-pub(in crate::handlers) fn resource<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(in crate::handlers) fn resource(
+    node: &MetadataAccess<'_>,
     kind: i8,
     name: &str,
 ) -> Result<ResourceRef, CommandError> {
@@ -79,8 +78,8 @@ pub(in crate::handlers) fn resource<R: Runtime>(
 
 /// Refuses a change of the resources in `repeated`, which the request names more than once, and of those whose settings
 /// the client may not change.
-pub(in crate::handlers) fn check_change<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(in crate::handlers) fn check_change(
+    node: &MetadataAccess<'_>,
     kind: i8,
     name: &str,
     repeated: &BTreeSet<(i8, &str)>,
@@ -92,8 +91,8 @@ pub(in crate::handlers) fn check_change<R: Runtime>(
 }
 
 /// As [`resource`], for a change that passes [`check_change`].
-pub(in crate::handlers) fn changed_resource<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(in crate::handlers) fn changed_resource(
+    node: &MetadataAccess<'_>,
     kind: i8,
     name: &str,
     repeated: &BTreeSet<(i8, &str)>,
@@ -133,8 +132,8 @@ pub(in crate::handlers) fn own_values(image: &ClusterImage, resource: &ResourceR
 }
 
 /// Returns all keys of a resource with their values.
-pub(in crate::handlers) fn describe<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(in crate::handlers) fn describe(
+    node: &MetadataAccess<'_>,
     image: &ClusterImage,
     resource: &ResourceRef,
 ) -> Result<Vec<Described>, CommandError> {
@@ -175,8 +174,8 @@ fn no_topic(name: &str) -> String {
 
 /// Checks a change of the settings about the groups of users. They decide whom ACLs are for, so they need the permission that
 /// ACLs need, and all nodes must follow them alike.
-fn check_group_settings<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+fn check_group_settings(
+    node: &MetadataAccess<'_>,
     resource: &ResourceRef,
     values: &[(String, Option<String>)],
 ) -> Result<(), CommandError> {
@@ -191,8 +190,8 @@ fn check_group_settings<R: Runtime>(
 }
 
 /// Checks that a setting of the whole cluster is not set for one broker, and that backups have a store.
-fn check_cluster_settings<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+fn check_cluster_settings(
+    node: &MetadataAccess<'_>,
     resource: &ResourceRef,
     values: &[(String, Option<String>)],
 ) -> Result<(), CommandError> {
@@ -214,8 +213,8 @@ fn check_cluster_settings<R: Runtime>(
 
 /// Checks that the settings after a change are consistent with each other and with the broker's. `own` are the settings of the
 /// resource that stay unless they are in `values`.
-pub(in crate::handlers) fn validate_change<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(in crate::handlers) fn validate_change(
+    node: &MetadataAccess<'_>,
     image: &ClusterImage,
     resource: &ResourceRef,
     mut own: BTreeMap<String, String>,

@@ -15,7 +15,6 @@ use crate::metrics::PageSource;
 use crate::net::Close;
 use bytes::Bytes;
 use coreline_formats::protocol::{ApiKey, Request, ResponseFrame, codec};
-use coreline_io::Runtime;
 use kafka_protocol::protocol::Request as CodecRequest;
 
 /// The APIs, besides ApiVersions, sorted by key.
@@ -60,8 +59,8 @@ pub(crate) fn is_served(key: ApiKey) -> bool {
 ///
 /// # Errors
 /// The API is not for controller listeners, or the request is malformed. The connection is then closed.
-pub(crate) async fn handle<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(crate) async fn handle(
+    node: &MetadataAccess<'_>,
     metrics_page: &PageSource,
     request: &Request,
     body: Bytes,
@@ -121,11 +120,7 @@ pub(crate) async fn handle<R: Runtime>(
 }
 
 /// Handles the APIs of ACLs, delegation tokens, quotas and credentials.
-async fn handle_security<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
-    request: &Request,
-    body: Bytes,
-) -> Result<ResponseFrame, Close> {
+async fn handle_security(node: &MetadataAccess<'_>, request: &Request, body: Bytes) -> Result<ResponseFrame, Close> {
     let version = request.header.api_version;
     Ok(match request.api.key {
         ApiKey::DescribeAcls => codec::encode(request, &describe_acls::handle(node, decode(request, body)?).await?),

@@ -5,7 +5,6 @@ use super::metadata_access::MetadataAccess;
 use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::commands::PARTITIONS_PER_COMMAND_MAX;
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Runtime;
 use std::collections::BTreeSet;
 
 /// Returns what a client is told that must ask again later.
@@ -16,8 +15,8 @@ pub(in crate::handlers) fn refusal() -> CommandError {
 /// Divides topics into those that may get their new partitions, and those that must wait.
 ///
 /// What the controller refuses anyway is not counted: names that occur twice, and too many partitions for one request.
-pub(in crate::handlers) fn divide<R: Runtime, T>(
-    node: &MetadataAccess<'_, R>,
+pub(in crate::handlers) fn divide<T>(
+    node: &MetadataAccess<'_>,
     topics: Vec<T>,
     name: fn(&T) -> &str,
     partitions: impl Fn(&T) -> usize,

@@ -1,7 +1,7 @@
 //! Runs the calls of a request that names many groups or transactional ids. A few megabytes can name a million, and a
 //! call takes a hundred times the memory of its name, so they must not all be under way at once.
 
-use coreline_io::Tasks;
+use coreline_io::Runtime;
 use futures_util::future::join_all;
 
 /// The most calls at a time.
@@ -9,7 +9,7 @@ const ROUND_MAX: usize = 256;
 
 /// Returns the results of the calls, in order. Other requests are served between two rounds.
 pub(in crate::handlers) async fn in_rounds<F: Future>(
-    tasks: &impl Tasks,
+    tasks: &Runtime,
     mut calls: impl ExactSizeIterator<Item = F>,
 ) -> Vec<F::Output> {
     let mut results = Vec::with_capacity(calls.len());

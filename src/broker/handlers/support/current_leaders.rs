@@ -10,11 +10,10 @@ use coreline_formats::protocol::current_leader::NodeEndpoint;
 use coreline_formats::protocol::fetch::{FetchedTopic, NODE_ENDPOINTS};
 use coreline_formats::protocol::produce::{CURRENT_LEADERS, TopicOutcome};
 use coreline_formats::protocol::share::PartitionResponse;
-use coreline_io::Runtime;
 
 /// Adds the current leaders to the outcomes of partitions that this broker does not lead. Returns their addresses.
-pub(in crate::handlers) fn tell_producer<R: Runtime>(
-    shard: &Shard<R>,
+pub(in crate::handlers) fn tell_producer(
+    shard: &Shard,
     listener: ListenerId,
     version: i16,
     topics: &mut [TopicOutcome],
@@ -36,8 +35,8 @@ pub(in crate::handlers) fn tell_producer<R: Runtime>(
 
 /// Adds the current leaders to the partitions of a Fetch response whose leader or leader epoch the client does not
 /// know. Returns their addresses.
-pub(in crate::handlers) fn tell_consumer<R: Runtime>(
-    shard: &Shard<R>,
+pub(in crate::handlers) fn tell_consumer(
+    shard: &Shard,
     listener: ListenerId,
     version: i16,
     topics: &mut [FetchedTopic],
@@ -58,8 +57,8 @@ pub(in crate::handlers) fn tell_consumer<R: Runtime>(
 }
 
 /// Adds the current leaders to the partitions of a share consumer that this broker does not lead. Returns their addresses.
-pub(crate) fn tell_share_consumer<R: Runtime>(
-    shard: &Shard<R>,
+pub(crate) fn tell_share_consumer(
+    shard: &Shard,
     listener: ListenerId,
     partitions: &mut [(PartitionId, PartitionResponse)],
 ) -> Vec<NodeEndpoint> {
@@ -82,13 +81,13 @@ pub(crate) fn tell_share_consumer<R: Runtime>(
 }
 
 /// The leaders that one response names.
-struct CurrentLeaders<'a, R: Runtime> {
-    view: ClientView<'a, R>,
+struct CurrentLeaders<'a> {
+    view: ClientView<'a>,
     named: Vec<NodeEndpoint>,
 }
 
-impl<'a, R: Runtime> CurrentLeaders<'a, R> {
-    fn new(shard: &'a Shard<R>, image: &'a ClusterImage, listener: ListenerId) -> Self {
+impl<'a> CurrentLeaders<'a> {
+    fn new(shard: &'a Shard, image: &'a ClusterImage, listener: ListenerId) -> Self {
         Self { view: ClientView::new(shard, image, listener), named: Vec::new() }
     }
 

@@ -4,7 +4,6 @@ use super::metadata_access::MetadataAccess;
 use coreline_cluster::controller::commands::SecurityCommand;
 use coreline_cluster::controller::{Command, Outcome};
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Runtime;
 use coreline_security::delegation_token::{DelegationToken, TokenRules, may_handle_tokens};
 
 /// How long to wait for the newest metadata: another node may have created the token.
@@ -14,7 +13,7 @@ const NEWEST_WITHIN_MS: i32 = 30_000;
 ///
 /// # Errors
 /// The client may not ask for tokens, or there are none.
-pub(in crate::handlers) fn rules<R: Runtime>(node: &MetadataAccess<'_, R>) -> Result<TokenRules, ErrorCode> {
+pub(in crate::handlers) fn rules(node: &MetadataAccess<'_>) -> Result<TokenRules, ErrorCode> {
     if !may_handle_tokens(&node.identity) {
         return Err(ErrorCode::DelegationTokenRequestNotAllowed);
     }
@@ -25,8 +24,8 @@ pub(in crate::handlers) fn rules<R: Runtime>(node: &MetadataAccess<'_, R>) -> Re
 ///
 /// # Errors
 /// As [`rules`], or there is no such token.
-pub(in crate::handlers) async fn find<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
+pub(in crate::handlers) async fn find(
+    node: &MetadataAccess<'_>,
     hmac: &[u8],
 ) -> Result<(TokenRules, DelegationToken), ErrorCode> {
     let rules = rules(node)?;
@@ -39,10 +38,7 @@ pub(in crate::handlers) async fn find<R: Runtime>(
 ///
 /// # Errors
 /// The token is gone, or the metadata cannot change.
-pub(in crate::handlers) async fn change<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
-    command: SecurityCommand,
-) -> Result<(), ErrorCode> {
+pub(in crate::handlers) async fn change(node: &MetadataAccess<'_>, command: SecurityCommand) -> Result<(), ErrorCode> {
     match node.controller.submit(Command::Security(command)).await {
         Ok(Outcome::Items(results)) => results.into_iter().collect::<Result<(), _>>().map_err(|error| error.code),
         Ok(other) => unreachable!("expected a result for one token, got {other:?}"),

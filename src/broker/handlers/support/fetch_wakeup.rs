@@ -88,7 +88,7 @@ impl Waiter {
 
 impl Watches {
     /// Creates the watches of `shard`, and subscribes to its high watermarks.
-    pub(in crate::handlers) fn new<R: Runtime>(shard: &Rc<Shard<R>>) -> Rc<Self> {
+    pub(in crate::handlers) fn new(shard: &Rc<Shard>) -> Rc<Self> {
         let (runtime, mesh, store) = (shard.runtime.clone(), shard.mesh.clone(), Rc::clone(&shard.store));
         let post = move |to: ShardId, event: Event| {
             let mesh = mesh.clone();
@@ -115,7 +115,7 @@ impl Watches {
     }
 
     /// Fires the watches on partitions whose leader epoch has ended. A node that stops serves clients until others lead.
-    async fn follow_leaders<R: Runtime>(self: Rc<Self>, shard: Rc<Shard<R>>) {
+    async fn follow_leaders(self: Rc<Self>, shard: Rc<Shard>) {
         let mut seen = shard.image();
         loop {
             shard.controller.changed().await;
@@ -146,9 +146,9 @@ impl Watches {
 
     /// Waits until one of `partitions` has a new end offset, or for `wait`. Returns the shards with new end offsets; none if
     /// the time is over, or after [`Self::end_waits`].
-    pub(in crate::handlers) async fn wait<R: Runtime>(
+    pub(in crate::handlers) async fn wait(
         self: &Rc<Self>,
-        runtime: &R,
+        runtime: &Runtime,
         partitions: &BTreeMap<ShardId, Vec<Seen>>,
         wait: Duration,
     ) -> BTreeSet<ShardId> {
@@ -337,7 +337,6 @@ mod tests {
     use coreline_cluster::controller::{MetadataRecord, PartitionImage};
     use coreline_formats::ids::{LeaderEpoch, PartitionIndex, TopicId};
     use coreline_io::sim::{SimOptions, SimWorld};
-    use coreline_io::{Clock, Tasks};
     use std::collections::BTreeSet;
     use uuid::Uuid;
 

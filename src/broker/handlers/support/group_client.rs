@@ -5,7 +5,6 @@ use crate::net::RequestContext;
 use coreline_cluster::controller::features::GROUP_VERSION;
 use coreline_coordinators::groups::Client;
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Runtime;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use futures_util::future::{Either, select};
@@ -41,7 +40,7 @@ pub(in crate::handlers) async fn unless_gone<T>(
 }
 
 /// Records the shard of the group's coordinator, so that the connection may move there.
-pub(in crate::handlers) fn record_shard<R: Runtime>(groups: &Rc<Groups<R>>, context: &RequestContext, group: &str) {
+pub(in crate::handlers) fn record_shard(groups: &Rc<Groups>, context: &RequestContext, group: &str) {
     if let Ok((_, shard)) = groups.find(group) {
         context.session.borrow_mut().touched.add(shard, 1);
     }
@@ -54,7 +53,7 @@ pub(in crate::handlers) fn check(context: &RequestContext, operation: Operation,
 }
 
 /// Checks that the cluster allows the consumer protocol (KIP-848).
-pub(in crate::handlers) fn check_consumer_protocol<R: Runtime>(groups: &Rc<Groups<R>>) -> Result<(), ErrorCode> {
+pub(in crate::handlers) fn check_consumer_protocol(groups: &Rc<Groups>) -> Result<(), ErrorCode> {
     let is_on = groups.shard().image().features.level(GROUP_VERSION) > 0;
     if is_on { Ok(()) } else { Err(ErrorCode::UnsupportedVersion) }
 }

@@ -3,7 +3,6 @@
 use crate::Shard;
 use crate::coordinator::internal_topic::InternalTopic;
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Runtime;
 use futures_util::future::{Either, select};
 use std::pin::pin;
 use std::rc::Rc;
@@ -20,10 +19,7 @@ const STARTED_WITHIN: Duration = Duration::from_secs(3);
 ///
 /// # Errors
 /// `COORDINATOR_NOT_AVAILABLE`: the client tries again.
-pub(in crate::handlers) async fn ensure<R: Runtime>(
-    shard: &Rc<Shard<R>>,
-    topic: &InternalTopic,
-) -> Result<(), ErrorCode> {
+pub(in crate::handlers) async fn ensure(shard: &Rc<Shard>, topic: &InternalTopic) -> Result<(), ErrorCode> {
     if shard.image().topic(topic.name).is_none() {
         select(pin!(all_serve(shard)), pin!(shard.runtime.sleep(STARTED_WITHIN))).await;
     }
@@ -34,7 +30,7 @@ pub(in crate::handlers) async fn ensure<R: Runtime>(
 }
 
 /// Waits until all registered brokers serve clients.
-async fn all_serve<R: Runtime>(shard: &Shard<R>) {
+async fn all_serve(shard: &Shard) {
     while shard.image().brokers.values().any(|broker| broker.fenced) {
         shard.controller.changed().await;
     }

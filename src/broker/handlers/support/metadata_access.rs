@@ -16,8 +16,8 @@ use coreline_security::{Identity, Rights};
 use std::sync::Arc;
 
 /// See the [module](self).
-pub(crate) struct MetadataAccess<'a, R: Runtime> {
-    pub(crate) runtime: &'a R,
+pub(crate) struct MetadataAccess<'a> {
+    pub(crate) runtime: &'a Runtime,
     pub(crate) config: &'a BrokerConfig,
     pub(crate) controller: &'a ControllerHandle,
     /// What the client may do.
@@ -34,9 +34,9 @@ pub(crate) struct MetadataAccess<'a, R: Runtime> {
     pub(in crate::handlers) by_controller: bool,
 }
 
-impl<'a, R: Runtime> MetadataAccess<'a, R> {
+impl<'a> MetadataAccess<'a> {
     /// Returns the access of a broker for one request.
-    pub(in crate::handlers) fn of(shard: &'a Shard<R>, context: &RequestContext) -> Self {
+    pub(in crate::handlers) fn of(shard: &'a Shard, context: &RequestContext) -> Self {
         let Shard { runtime, config, controller, cores, .. } = shard;
         Self {
             long_work: Some(&shard.long_work),
@@ -48,7 +48,7 @@ impl<'a, R: Runtime> MetadataAccess<'a, R> {
 
     /// Returns the access of a node through its controller listener for one request.
     pub(crate) fn of_controller(
-        runtime: &'a R,
+        runtime: &'a Runtime,
         config: &'a BrokerConfig,
         controller: &'a ControllerHandle,
         context: &RequestContext,

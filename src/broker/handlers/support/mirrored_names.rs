@@ -9,7 +9,7 @@ use crate::Shard;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::{Link, LinkState};
 use coreline_formats::log::schema_ids::is_registry_topic;
-use coreline_io::{Monotonic, Runtime};
+use coreline_io::Monotonic;
 use coreline_mirror::driver::{MirrorCall, MirrorReply};
 use coreline_mirror::topic_selection::Selection;
 use coreline_security::acl_binding::ResourceKind;
@@ -36,12 +36,7 @@ pub(super) struct MirroredNames {
 
 impl MirroredNames {
     /// Removes the names that a mirror may be about to copy.
-    pub(super) async fn remove_from<R: Runtime>(
-        &self,
-        names: &mut BTreeSet<String>,
-        image: &ClusterImage,
-        shard: &Shard<R>,
-    ) {
+    pub(super) async fn remove_from(&self, names: &mut BTreeSet<String>, image: &ClusterImage, shard: &Shard) {
         let runtime = &shard.runtime;
         if names.is_empty() {
             return;

@@ -11,7 +11,7 @@ use coreline_cluster::controller::{ClusterImage, Command, CommandError, NewTopic
 use coreline_cluster::settings::cluster_values;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::topic_name;
-use coreline_io::{Runtime, TaskGroup};
+use coreline_io::TaskGroup;
 use futures_util::future::{Either, LocalBoxFuture, select};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,9 +39,9 @@ pub(in crate::handlers) struct MissingTopics {
 impl MissingTopics {
     /// Creates the topics that do not exist, as far as mirrors and the client's quota allow it. Returns those that could not be
     /// created, or not yet, with their errors.
-    pub(in crate::handlers) async fn create<R: Runtime>(
+    pub(in crate::handlers) async fn create(
         self: &Rc<Self>,
-        shard: &Shard<R>,
+        shard: &Shard,
         usage: &Usage,
         names: &BTreeSet<String>,
     ) -> BTreeMap<String, ErrorCode> {
@@ -86,7 +86,7 @@ impl MissingTopics {
         late.contains(name) || late.len() >= LATE_MAX
     }
 
-    fn patience<R: Runtime>(&self, shard: &Shard<R>) -> Duration {
+    fn patience(&self, shard: &Shard) -> Duration {
         if shard.config.quorum.is_alone() {
             CREATED_WITHIN_ALONE
         } else if self.late.borrow().is_empty() {
@@ -99,12 +99,7 @@ impl MissingTopics {
     }
 
     /// Creates topics in the background.
-    fn go_on<R: Runtime>(
-        self: &Rc<Self>,
-        shard: &Shard<R>,
-        topics: BTreeSet<String>,
-        creating: LocalBoxFuture<'static, Created>,
-    ) {
+    fn go_on(self: &Rc<Self>, shard: &Shard, topics: BTreeSet<String>, creating: LocalBoxFuture<'static, Created>) {
         self.late.borrow_mut().extend(topics.iter().cloned());
         let (this, stop) = (Rc::clone(self), shard.shutdown.requested());
         drop(shard.runtime.spawn(TaskGroup::Requests, "create topics", async move {
@@ -118,7 +113,7 @@ impl MissingTopics {
 }
 
 /// Returns the topic to create for a client that has only named it.
-fn new_topic<R: Runtime>(shard: &Shard<R>, name: &str, brokers: usize) -> NewTopic {
+fn new_topic(shard: &Shard, name: &str, brokers: usize) -> NewTopic {
     let image = shard.image();
     match name {
         offsets_topic::OFFSETS_TOPIC => {

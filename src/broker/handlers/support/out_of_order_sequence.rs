@@ -6,7 +6,6 @@
 use crate::Shard;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::produce::{PartitionOutcome, TopicOutcome};
-use coreline_io::Runtime;
 
 /// What is known of a Produce request besides its outcomes.
 pub(in crate::handlers) struct GapCheck {
@@ -16,7 +15,7 @@ pub(in crate::handlers) struct GapCheck {
 
 impl GapCheck {
     /// Replaces the errors for gaps that the producer may not have made. Only needed if an outcome is an error.
-    pub(in crate::handlers) async fn excuse<R: Runtime>(self, shard: &Shard<R>, topics: &mut [TopicOutcome]) {
+    pub(in crate::handlers) async fn excuse(self, shard: &Shard, topics: &mut [TopicOutcome]) {
         let Some(led_by) = self.led_by.filter(|_| gaps(topics).next().is_some()) else { return };
         if shard.controller.is_newest(&shard.runtime, led_by).await {
             return;

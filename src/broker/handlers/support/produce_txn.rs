@@ -9,7 +9,6 @@ use crate::handlers::produce::{
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionId, ProducerEpoch, ProducerId};
 use coreline_formats::protocol::produce::TopicOutcome;
-use coreline_io::Runtime;
 use coreline_monitoring::latency::{Stage, Timeline};
 use coreline_store::{TxnProducer, TxnState, VerificationGuard};
 use std::rc::Rc;
@@ -70,7 +69,7 @@ fn remove_refused(routed: &mut RoutedBatches, mut refused: Refused, outcomes: &m
     routed.by_target.retain(|_, left| !left.batches.is_empty());
 }
 
-impl<R: Runtime> ProduceHandler<R> {
+impl ProduceHandler {
     /// Appends the batches that the transaction allows. The outcomes of the others are already set when this returns.
     pub(in crate::handlers) async fn append_in_transaction(
         &self,

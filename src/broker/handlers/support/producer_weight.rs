@@ -4,7 +4,7 @@ use crate::Shard;
 use crate::net::Session;
 use coreline_formats::protocol::describe_objective::ThrottledRow;
 use coreline_formats::protocol::{Request, ResponseFrame, throttle_time};
-use coreline_io::{Monotonic, Runtime};
+use coreline_io::Monotonic;
 use std::time::Duration;
 
 /// The kind of client that has sent a request.
@@ -16,12 +16,7 @@ pub(in crate::handlers) enum Weight {
 
 impl Weight {
     /// Counts a request of `bytes`. If the client is throttled, the session tells its connection to wait.
-    pub(in crate::handlers) fn of<R: Runtime>(
-        shard: &Shard<R>,
-        session: &mut Session,
-        request: &Request,
-        bytes: usize,
-    ) -> Self {
+    pub(in crate::handlers) fn of(shard: &Shard, session: &mut Session, request: &Request, bytes: usize) -> Self {
         let now = shard.runtime.now();
         if session.load.is_light(now.since_start(), bytes) {
             return Self::Light { arrived: now };
@@ -43,12 +38,7 @@ impl Weight {
     }
 
     /// Counts the latency of a request, and writes `throttle_time_ms` into the response to a throttled one.
-    pub(in crate::handlers) fn settle<R: Runtime>(
-        self,
-        shard: &Shard<R>,
-        request: &Request,
-        response: &mut ResponseFrame,
-    ) {
+    pub(in crate::handlers) fn settle(self, shard: &Shard, request: &Request, response: &mut ResponseFrame) {
         let (Self::Light { arrived } | Self::Heavy { arrived, .. }) = self;
         shard.move_pace.answered(arrived, || shard.runtime.now());
         match (self, &shard.objective) {

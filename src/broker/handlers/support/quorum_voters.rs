@@ -9,7 +9,6 @@ use coreline_cluster::controller::{ClusterImage, CommandError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_formats::log::partition_metadata::encode_id;
-use coreline_io::Runtime;
 use kafka_protocol::messages::AddRaftVoterRequest;
 use kafka_protocol::messages::add_raft_voter_request::Listener;
 use std::time::Duration;
@@ -68,7 +67,7 @@ impl NamedVoter<'_> {
 ///
 /// # Errors
 /// `UNSUPPORTED_VERSION` on a node that is a cluster of its own, as with `kraft.version` 0 in Kafka.
-pub(in crate::handlers) fn check_quorum<R: Runtime>(node: &MetadataAccess<'_, R>) -> Result<(), CommandError> {
+pub(in crate::handlers) fn check_quorum(node: &MetadataAccess<'_>) -> Result<(), CommandError> {
     if !node.config.quorum.is_alone() {
         return Ok(());
     }

@@ -4,14 +4,13 @@ use crate::coordinator::groups::Groups;
 use crate::coordinator::transactions::Transactions;
 use crate::handlers::fetch::FetchHandler;
 use crate::metrics::HandlerStats;
-use coreline_io::Runtime;
 use std::sync::Arc;
 
 /// Counts sessions, groups and transactional ids. Calls `pause` after each short step.
-pub(in crate::handlers) async fn handler_stats<R: Runtime>(
-    fetch: &FetchHandler<R>,
-    groups: &Groups<R>,
-    transactions: &Transactions<R>,
+pub(in crate::handlers) async fn handler_stats(
+    fetch: &FetchHandler,
+    groups: &Groups,
+    transactions: &Transactions,
     pause: &impl AsyncFn(),
 ) -> HandlerStats {
     let (sessions, session_evictions) = fetch.session_counts();

@@ -8,7 +8,6 @@ use crate::net::timeline::RequestTimeline;
 use bytes::Bytes;
 use coreline_formats::protocol::wire::DecodeError;
 use coreline_formats::protocol::{Request, ResponseFrame, codec};
-use coreline_io::Runtime;
 use coreline_monitoring::latency::Stage;
 use kafka_protocol::protocol::{Encodable, Request as CodecRequest};
 use std::cell::Cell;
@@ -21,8 +20,8 @@ pub(crate) enum Response {
 }
 
 /// The codec of one request.
-pub(crate) struct Codec<'a, R: Runtime> {
-    shard: &'a Shard<R>,
+pub(crate) struct Codec<'a> {
+    shard: &'a Shard,
     request: &'a Request,
     /// The body of the request. Decoding empties it, because the handler may then wait for a long time.
     body: Cell<Bytes>,
@@ -30,8 +29,8 @@ pub(crate) struct Codec<'a, R: Runtime> {
     timeline: &'a RequestTimeline,
 }
 
-impl<'a, R: Runtime> Codec<'a, R> {
-    pub(crate) fn new(shard: &'a Shard<R>, request: &'a Request, body: Bytes, timeline: &'a RequestTimeline) -> Self {
+impl<'a> Codec<'a> {
+    pub(crate) fn new(shard: &'a Shard, request: &'a Request, body: Bytes, timeline: &'a RequestTimeline) -> Self {
         Self { shard, request, is_huge: body.len() >= HUGE_BYTES, body: Cell::new(body), timeline }
     }
 

@@ -6,7 +6,6 @@ use crate::security::audit;
 use coreline_audit::schema_records::changes_of;
 use coreline_audit::{Actor, Status};
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::Runtime;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -14,8 +13,8 @@ use std::rc::Rc;
 pub(in crate::handlers) type SchemaBatches = BTreeMap<(usize, usize), Vec<u8>>;
 
 /// Returns appends that record their batches once the outcome is known.
-pub(in crate::handlers) fn record_after<R: Runtime>(
-    shard: &Rc<Shard<R>>,
+pub(in crate::handlers) fn record_after(
+    shard: &Rc<Shard>,
     actor: &Actor,
     mut batches: SchemaBatches,
     appends: Vec<PendingAppend>,

@@ -1,8 +1,8 @@
 //! Requests that take milliseconds to decode run one after another, and other requests run in between. Otherwise a small
 //! request would wait for all of them.
 
+use coreline_io::Runtime;
 use coreline_io::sync::Semaphore;
-use coreline_io::{Clock, Tasks};
 use futures_util::future::{Either, select};
 use std::future::poll_fn;
 use std::pin::pin;
@@ -40,7 +40,7 @@ impl HeavyRequests {
     /// handler pauses often. So it keeps its turn until it is answered, unless it `waits` on purpose, as a Fetch does.
     pub(in crate::handlers) async fn run_sized<F: Future>(
         &self,
-        runtime: &(impl Tasks + Clock),
+        runtime: &Runtime,
         bytes: usize,
         waits: bool,
         handling: F,
@@ -56,7 +56,7 @@ impl HeavyRequests {
     }
 
     /// Runs the handler of a heavy request. Heavy requests take turns only until their handler first waits.
-    async fn run<F: Future>(&self, tasks: &impl Tasks, handling: F) -> F::Output {
+    async fn run<F: Future>(&self, tasks: &Runtime, handling: F) -> F::Output {
         let mut handling = pin!(handling);
         let turn = self.heavy.acquire(1).await;
         tasks.yield_now().await;

@@ -7,7 +7,6 @@ use coreline_cluster::controller::commands::{ConfigChange, ResourceRef};
 use coreline_config::dynamic_stores::listener_of;
 use coreline_config::{AlterOperation, Scope, alter};
 use coreline_formats::error_code::{CommandError, ErrorCode};
-use coreline_io::Runtime;
 use std::collections::BTreeSet;
 
 fn named_listeners(change: &ConfigChange) -> impl Iterator<Item = &str> {
@@ -15,10 +14,7 @@ fn named_listeners(change: &ConfigChange) -> impl Iterator<Item = &str> {
 }
 
 /// Checks that this node can use the stores that it would have after a change.
-pub(in crate::handlers) async fn check<R: Runtime>(
-    node: &MetadataAccess<'_, R>,
-    change: &ConfigChange,
-) -> Result<(), CommandError> {
+pub(in crate::handlers) async fn check(node: &MetadataAccess<'_>, change: &ConfigChange) -> Result<(), CommandError> {
     let ResourceRef::Broker(Some(id)) = change.resource else { return Ok(()) };
     let refuse = |message: String| CommandError::new(ErrorCode::InvalidRequest, message);
     let mut own = own_values(&node.image(), &change.resource);
@@ -54,7 +50,7 @@ pub(in crate::handlers) async fn check<R: Runtime>(
 }
 
 /// Has the files of the changed stores read again. As in Kafka, that also happens if a location is set to what it was.
-pub(in crate::handlers) fn reload<R: Runtime>(node: &MetadataAccess<'_, R>, change: &ConfigChange) {
+pub(in crate::handlers) fn reload(node: &MetadataAccess<'_>, change: &ConfigChange) {
     for listener in named_listeners(change) {
         let uses = node.config.store_uses();
         uses.iter().filter(|one| one.listener == listener).for_each(|one| one.settings.dynamic.reload());

@@ -4,7 +4,7 @@
 //! A fetch that finds no room reads once and does not wait. If its response is empty, the response is delayed a little without
 //! holding the memory, so that the client does not ask again at once.
 
-use coreline_io::Clock;
+use coreline_io::Runtime;
 use kafka_protocol::messages::FetchRequest;
 use std::cell::Cell;
 use std::time::Duration;
@@ -65,7 +65,7 @@ impl LongPolls {
 impl LongPoll<'_> {
     /// Frees the memory of a fetch that was allowed to wait, or delays the empty response of a fetch that was not. Call
     /// this before the response is sent.
-    pub(in crate::handlers) async fn end(self, clock: &impl Clock, is_empty: bool) {
+    pub(in crate::handlers) async fn end(self, clock: &Runtime, is_empty: bool) {
         match self {
             Self::Wait(counted) => drop(counted),
             Self::ReadOnce(delay) if is_empty => clock.sleep(delay).await,

@@ -16,7 +16,6 @@ use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::move_partition::{MovePartitionRequest, MovePartitionResponse};
-use coreline_io::Clock;
 use kafka_protocol::messages::fetch_request::FetchTopic;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{

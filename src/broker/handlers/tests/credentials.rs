@@ -9,7 +9,6 @@ use coreline_cluster::controller::commands::ScramAlteration;
 use coreline_config::BrokerConfig;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Clock;
 use coreline_security::client_login::ClientExchange;
 use coreline_security::protocol::ScramHash;
 use coreline_security::scram::salted_password;

@@ -7,7 +7,6 @@ use bytes::BytesMut;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset};
 use coreline_formats::log::batch::assign;
-use coreline_io::Clock;
 use coreline_io::sim::SimNode;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -3,8 +3,7 @@ use super::producing::{produce, topic_data};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId, PartitionIndex};
 use coreline_formats::protocol::codec::text;
-use coreline_io::sim::SimRuntime;
-use coreline_io::{Clock, TaskGroup, Tasks};
+use coreline_io::TaskGroup;
 use coreline_store::{Isolation, ReadRequest};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
@@ -199,7 +198,7 @@ fn min_bytes_counts_records_beyond_the_size_limits() {
 }
 
 /// Returns the first partition of the topic, and the store that has it.
-fn first_partition(node: &Node) -> (PartitionId, Rc<crate::disks::Stores<SimRuntime>>) {
+fn first_partition(node: &Node) -> (PartitionId, Rc<crate::disks::Stores>) {
     let id = node.image().topic("t").unwrap().partition_id(0);
     let cores = node.handlers.borrow();
     let mut stores = cores.iter().map(|core| &core.shard().store);

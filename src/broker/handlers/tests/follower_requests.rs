@@ -12,7 +12,6 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::Offset;
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::replica_fetch::{Position, ReplicaFetchRequest, ReplicaFetchResponse};
-use coreline_io::Clock;
 use std::time::Duration;
 
 /// Fetches as another session of the third node does.

@@ -10,7 +10,6 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionIndex;
 use coreline_formats::log::log_config::LogConfig;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Clock;
 use coreline_io::sim::DiskOp;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;

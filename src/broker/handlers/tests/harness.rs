@@ -29,9 +29,9 @@ use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, Producer
 use coreline_formats::log::batch::BatchBuilder;
 use coreline_formats::log::schema_ids::KnownSchemas;
 use coreline_formats::protocol;
-use coreline_io::sim::{SimNode, SimOptions, SimRuntime, SimWorld};
+use coreline_io::sim::{SimNode, SimOptions, SimWorld};
 use coreline_io::sync::Semaphore;
-use coreline_io::{Clock as _, Entropy, ListenOptions, Net, Stream, TaskGroup, Tasks};
+use coreline_io::{ListenOptions, Runtime, Socket, Stream, TaskGroup};
 use coreline_security::authorizer::AuthorizerRules;
 use coreline_shards::{Blocking, MeshHandler, ReplyTo, ShardId};
 use coreline_store::{EndOffsets, LogStore, PartitionSpec, StoreOptions};
@@ -59,7 +59,7 @@ pub(super) const MEMBER: &[(&str, &str)] =
     &[("listeners", "PLAINTEXT://10.0.0.1:9092,C://10.0.0.1:9093"), ("controller.listener.names", "C")];
 
 /// The handlers of the shards that serve.
-type ServingShards = Rc<RefCell<Vec<Rc<Handlers<SimRuntime>>>>>;
+type ServingShards = Rc<RefCell<Vec<Rc<Handlers>>>>;
 
 pub(super) struct Node {
     pub(super) world: Rc<SimWorld>,
@@ -85,8 +85,8 @@ fn quick_steering() -> SteeringRules {
 }
 
 struct MeshRouter {
-    handlers: OnceCell<Rc<Handlers<SimRuntime>>>,
-    runtime: SimRuntime,
+    handlers: OnceCell<Rc<Handlers>>,
+    runtime: Runtime,
     arrivals: Rc<Arrivals>,
 }
 
@@ -142,7 +142,7 @@ impl MeshHandler<BrokerMesh> for MeshRouter {
     }
 }
 
-fn apply(shard: &Shard<SimRuntime>, image: Arc<ClusterImage>) {
+fn apply(shard: &Shard, image: Arc<ClusterImage>) {
     let (old, here) = (shard.image(), shard.node_id());
     let part = |partition: &PartitionImage| (partition.leader_epoch, role_of(partition, here));
     for topic in image.topics() {
@@ -164,7 +164,7 @@ fn apply(shard: &Shard<SimRuntime>, image: Arc<ClusterImage>) {
 #[derive(Default)]
 pub(super) struct ActiveController {
     /// Shard 0 of the first node, which does the work.
-    shard: OnceCell<Rc<Shard<SimRuntime>>>,
+    shard: OnceCell<Rc<Shard>>,
     /// While this is true, commands wait.
     pub(super) is_away: Cell<bool>,
     /// The number of commands that have come while it was away.
@@ -444,7 +444,7 @@ impl Node {
         Self { world: Rc::clone(world), node, handlers, movers, memories, active_controller, security, schemas, slots }
     }
 
-    pub(super) fn runtime(&self) -> SimRuntime {
+    pub(super) fn runtime(&self) -> Runtime {
         self.world.node("client").runtime()
     }
 
@@ -460,7 +460,7 @@ impl Node {
             {
                 return Client { stream, got: BytesMut::new(), next_id: 0 };
             }
-            coreline_io::Clock::sleep(&self.runtime(), std::time::Duration::from_millis(1)).await;
+            self.runtime().sleep(std::time::Duration::from_millis(1)).await;
         }
     }
 
@@ -528,7 +528,7 @@ impl Node {
 }
 
 pub(super) struct Client {
-    pub(super) stream: <SimRuntime as Net>::Stream,
+    pub(super) stream: Socket,
     got: BytesMut,
     next_id: i32,
 }

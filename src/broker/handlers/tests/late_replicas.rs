@@ -8,7 +8,6 @@ use super::replicas::{
 };
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Clock;
 use coreline_io::sim::DiskOp;
 use kafka_protocol::messages::{GroupId, HeartbeatRequest, OffsetCommitRequest};
 use std::time::Duration;

@@ -68,7 +68,7 @@ fn a_slow_disk_shows_in_its_stage() {
         // A request that arrives during the flush of another one waits for it in the journal stage.
         let mut other = node.connect().await;
         client.send(9, &one(0)).await;
-        let half = coreline_io::Clock::sleep(&node.runtime(), SLOW / 2);
+        let half = node.runtime().sleep(SLOW / 2);
         half.await;
         other.ask(9, &one(0)).await;
         client.receive::<kafka_protocol::messages::ProduceRequest>(9).await.expect("a response");

@@ -11,8 +11,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::move_partition::MovePartitionRequest;
-use coreline_io::sim::SimRuntime;
-use coreline_io::{TaskGroup, Tasks};
+use coreline_io::TaskGroup;
 use coreline_shards::ShardId;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
@@ -23,7 +22,7 @@ use kafka_protocol::messages::{
 use std::rc::Rc;
 
 /// Registers broker 2, and creates the topic `t` with a partition on each broker. Returns the shards of this node.
-async fn with_another_broker(node: &Node) -> Vec<Rc<Shard<SimRuntime>>> {
+async fn with_another_broker(node: &Node) -> Vec<Rc<Shard>> {
     drop(node.connect().await);
     let shards: Vec<_> = node.handlers.borrow().iter().map(|handlers| Rc::clone(handlers.shard())).collect();
     let listeners = vec![NamedAddress { name: "PLAINTEXT".into(), host: "other".into(), port: 9 }];

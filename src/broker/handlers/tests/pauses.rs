@@ -24,14 +24,12 @@ use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::client_frame::decode_answer;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::{Api, ApiKey, Request, RequestHeader};
-use coreline_io::Clock;
 use coreline_monitoring::latency::{Stage, Timeline};
 use coreline_security::{Identity, Rights, SecurityProtocol};
 use coreline_shards::ShardId;
 use coreline_shards::mesh::CALL_CREDITS;
 use futures_util::FutureExt;
 use futures_util::future::{Either, join_all, select};
-use kafka_protocol::messages::alter_configs_request as old;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_producers_request::TopicRequest as TopicOfProducers;
 use kafka_protocol::messages::describe_topic_partitions_request::TopicRequest;
@@ -44,7 +42,7 @@ use kafka_protocol::messages::{
     AlterConfigsRequest, DescribeConfigsRequest, DescribeConfigsResponse, DescribeProducersRequest,
     DescribeTopicPartitionsRequest, FindCoordinatorRequest, GroupId, IncrementalAlterConfigsRequest, ListGroupsRequest,
     ListOffsetsRequest, ListPartitionReassignmentsRequest, ListTransactionsRequest, MetadataRequest, MetadataResponse,
-    OffsetFetchRequest,
+    OffsetFetchRequest, alter_configs_request as old,
 };
 use std::cell::RefCell;
 use std::future::poll_fn;

@@ -4,7 +4,6 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::batch::{BatchBuilder, Compression};
 use coreline_formats::protocol::codec::text;
-use coreline_io::Clock;
 use coreline_io::sim::DiskOp;
 use futures_util::future::join;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};

@@ -5,7 +5,6 @@ use super::harness::*;
 use super::producing::{produce, topic_data};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Clock;
 use coreline_security::acl_binding::{CLUSTER_NAME, Operation, ResourceKind};
 use coreline_security::authorizer::AuthorizerRules;
 use futures_util::future::join_all;

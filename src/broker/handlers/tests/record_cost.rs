@@ -4,7 +4,6 @@ use super::fetching::{fetch, partitions_of, put, wanted};
 use super::harness::*;
 use super::replicas::{LONG_MS, NODES, partition_on, start_with, to_first, write};
 use coreline_formats::protocol::ApiKey;
-use coreline_io::Clock;
 use kafka_protocol::messages::FetchRequest;
 use std::time::Duration;
 

@@ -14,7 +14,6 @@ use coreline_cluster::controller::{Command, MetadataRecord, PartitionImage, Regi
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, Offset, PartitionId, PartitionIndex};
 use coreline_formats::protocol::codec::text;
-use coreline_io::Clock;
 use coreline_shards::mesh::CALL_CREDITS;
 use futures_util::future::{Either, join, join_all, select};
 use kafka_protocol::messages::DeleteRecordsRequest;

@@ -13,7 +13,6 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Clock;
 use coreline_io::sim::DiskOp;
 use coreline_monitoring::latency::Stage;
 use coreline_store::EndOffsets;

@@ -10,7 +10,6 @@ use coreline_coordinators::groups::GroupSurvey;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Clock;
 use coreline_jobs::{Kind, PATIENCE};
 use coreline_monitoring::metrics::{Family, Value};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};

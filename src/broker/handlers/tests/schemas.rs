@@ -4,7 +4,6 @@ use super::harness::*;
 use super::producing::{produce, topic_data};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::log::schema_ids::SchemaIds;
-use coreline_io::Clock;
 use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use std::time::Duration;

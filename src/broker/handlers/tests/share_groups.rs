@@ -14,9 +14,8 @@ use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex};
 use coreline_formats::log::batch::BatchBuilder;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::share::{AcknowledgeType, Acknowledgement, FetchLimits, ShareRequest};
-use coreline_io::Clock;
-use coreline_io::objects::{Condition, ObjectFaults, ObjectStore, Response, SimObjects, Version};
-use coreline_io::sim::SimRuntime;
+use coreline_io::objects::{Condition, ObjectStore, Response, Version};
+use coreline_io::sim::{ObjectFaults, SimObjects};
 use coreline_jobs::Stuck;
 use coreline_share_groups::metrics::ShareReport;
 use futures_util::future::join_all;
@@ -447,13 +446,13 @@ fn partitions_beyond_the_memory_limit_take_turns() {
 }
 
 thread_local! {
-    static OBJECTS: RefCell<Option<SimObjects<SimRuntime>>> = const { RefCell::new(None) };
+    static OBJECTS: RefCell<Option<SimObjects>> = const { RefCell::new(None) };
 }
 
 /// The store in [`OBJECTS`]. Shards take a store that threads can share, but simulated ones all run on the test's thread.
 struct ThreadObjects;
 
-fn objects() -> SimObjects<SimRuntime> {
+fn objects() -> SimObjects {
     OBJECTS.with_borrow(Clone::clone).expect("the test has set it")
 }
 

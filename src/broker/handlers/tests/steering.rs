@@ -3,7 +3,6 @@
 use super::fetching::{fetch, partitions_of, put, wanted};
 use super::harness::*;
 use super::producing::{produce, topic_data};
-use coreline_io::Clock as _;
 use futures_util::future::{Either, select};
 use kafka_protocol::messages::{FetchRequest, ProduceRequest};
 use std::pin::pin;

@@ -10,7 +10,6 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use coreline_formats::log::batch::BatchBuilder;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Clock;
 use coreline_io::sim::DiskOp;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};

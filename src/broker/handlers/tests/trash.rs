@@ -13,7 +13,6 @@ use coreline_formats::error_code::ErrorCode as E;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::manage_trash::{LIST, ManageTrashRequest, PURGE, UNDELETE};
 use coreline_formats::protocol::topic_name::hidden;
-use coreline_io::Clock;
 use coreline_security::acl_binding::{Operation, ResourceKind};
 use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};

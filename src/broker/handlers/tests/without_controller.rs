@@ -5,7 +5,6 @@ use super::harness::*;
 use coreline_cluster::controller::commands::PRODUCER_ID_BLOCK;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
-use coreline_io::Clock;
 use coreline_shards::ShardId;
 use coreline_shards::mesh::CALL_CREDITS;
 use futures_util::future::{Either, select};

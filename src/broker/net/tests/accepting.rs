@@ -2,12 +2,13 @@
 
 use super::*;
 use coreline_config::ConnectionRules;
+use coreline_io::Runtime;
 use coreline_security::quota::EntityPart;
 use futures_util::future::{Either, select};
 use std::pin::pin;
 
 /// Sends a request. Returns true if there is a response within a second.
-async fn is_served(runtime: &SimRuntime, client: &mut Client) -> bool {
+async fn is_served(runtime: &Runtime, client: &mut Client) -> bool {
     client.send(&[frame(METADATA, 1, b"x")]).await;
     let (response, too_long) = (pin!(client.receive()), pin!(runtime.sleep(Duration::from_secs(1))));
     matches!(select(response, too_long).await, Either::Left((Some(_), _)))

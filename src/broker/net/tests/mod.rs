@@ -20,9 +20,9 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_config::ListenerId;
 use coreline_formats::protocol::ResponseFrame;
 use coreline_formats::protocol::frame::{begin_response, finish_response};
-use coreline_io::sim::{SimOptions, SimRuntime, SimWorld};
+use coreline_io::sim::{SimOptions, SimWorld};
 use coreline_io::sync::{Notify, OneshotSender, oneshot};
-use coreline_io::{Clock, ListenOptions, Listener, Net, Stream, TaskGroup, Tasks};
+use coreline_io::{ListenOptions, Runtime, Socket, Stream, TaskGroup};
 use coreline_security::quota::{QuotaEntity, QuotaKey, QuotaLimit};
 use coreline_shards::ShardId;
 use futures_util::future::{Either, select};
@@ -131,7 +131,7 @@ impl Service for Echo {
 }
 
 /// Returns the first listener of a node.
-fn one<L>(socket: L) -> OpenListener<L> {
+fn one(socket: coreline_io::Listener) -> OpenListener {
     OpenListener { socket, id: ListenerId(0), core: None }
 }
 
@@ -181,12 +181,12 @@ fn start_in(world: SimWorld, change: impl FnOnce(&mut ListenerOptions)) -> Broke
 }
 
 struct Client {
-    stream: Rc<<SimRuntime as Net>::Stream>,
+    stream: Rc<Socket>,
     got: BytesMut,
 }
 
 impl Broker {
-    fn client_runtime(&self) -> SimRuntime {
+    fn client_runtime(&self) -> Runtime {
         self.world.node("client").runtime()
     }
 

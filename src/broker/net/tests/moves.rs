@@ -4,7 +4,7 @@ use super::*;
 use crate::cores::connection_hand_over::{Arrivals, ConnectionMover};
 use crate::cores::connection_steering::SteeringRules;
 use crate::metrics::RoutingCounts;
-use coreline_io::Entropy;
+use coreline_io::{Runtime, Socket};
 
 /// Virtual time after which a test fails.
 const TOO_LONG: Duration = Duration::from_secs(60);
@@ -68,7 +68,7 @@ fn pair(seed: u64, rules: SteeringRules) -> Pair {
 }
 
 impl Pair {
-    fn client_runtime(&self) -> SimRuntime {
+    fn client_runtime(&self) -> Runtime {
         self.world.node("client").runtime()
     }
 
@@ -110,7 +110,7 @@ impl Pair {
 }
 
 /// Sends `bytes` in pieces of random sizes, with pauses: frames are cut anywhere.
-async fn trickle(runtime: &SimRuntime, stream: &Rc<<SimRuntime as Net>::Stream>, mut bytes: Bytes) {
+async fn trickle(runtime: &Runtime, stream: &Rc<Socket>, mut bytes: Bytes) {
     while !bytes.is_empty() {
         let most = [7, 400, 30_000][runtime.next_u64() as usize % 3];
         let piece = bytes.split_to(bytes.len().min(1 + runtime.next_u64() as usize % most));

@@ -1,7 +1,6 @@
 //! Connections whose client has used up a quota.
 
 use super::*;
-use coreline_io::Entropy;
 use coreline_security::quota::EntityPart;
 use coreline_security::quota_throttling::{QuotaWindows, Windows};
 use futures_util::future::{join, select};

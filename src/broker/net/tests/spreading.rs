@@ -5,6 +5,7 @@ use super::*;
 use crate::cores::connection_hand_over::{Arrivals, ConnectionMover};
 use crate::cores::connection_spreading::LoadBoard;
 use crate::cores::connection_steering::SteeringRules;
+use coreline_io::Runtime;
 use futures_util::future::{Either, LocalBoxFuture, join_all, select};
 use std::pin::pin;
 
@@ -61,7 +62,7 @@ fn node(seed: u64) -> Node {
 }
 
 impl Node {
-    fn runtime(&self) -> SimRuntime {
+    fn runtime(&self) -> Runtime {
         self.world.node("client").runtime()
     }
 

@@ -5,6 +5,7 @@ use crate::security::tls::TlsServer;
 use bytes::BufMut;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
+use coreline_io::{Runtime, Socket};
 use coreline_security::certificate_authority::Authority;
 use coreline_security::settings::{ClientLogin, TlsSettings};
 use coreline_security::{Mechanism, Secret};
@@ -14,8 +15,6 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, Encodable};
 use std::time::SystemTime;
-
-type SimStream = <SimRuntime as Net>::Stream;
 
 /// How long the node takes for each answer after the login.
 const ANSWER_AFTER: Duration = Duration::from_millis(300);
@@ -47,7 +46,7 @@ fn listen(node: &SimNode, listens: Listens) -> Rc<Cell<u32>> {
     connections
 }
 
-async fn serve(runtime: SimRuntime, stream: SimStream, listens: Listens) {
+async fn serve(runtime: Runtime, stream: Socket, listens: Listens) {
     let received = &mut BytesMut::new();
     match listens {
         Listens::Node(lifetime_ms) => {
@@ -69,7 +68,7 @@ async fn serve(runtime: SimRuntime, stream: SimStream, listens: Listens) {
 }
 
 /// Answers the two requests of a login by PLAIN. Returns `None` if it fails.
-async fn log_in(stream: &SimStream, received: &mut BytesMut, lifetime_ms: i64) -> Option<()> {
+async fn log_in(stream: &Socket, received: &mut BytesMut, lifetime_ms: i64) -> Option<()> {
     let (id, mut body) = request(stream, received).await?;
     let asked = SaslHandshakeRequest::decode(&mut body, 1).expect("a request");
     assert_eq!(asked.mechanism.as_str(), "PLAIN");
@@ -87,7 +86,7 @@ async fn log_in(stream: &SimStream, received: &mut BytesMut, lifetime_ms: i64) -
 }
 
 /// Reads the next request: its correlation id, and its body.
-async fn request(stream: &SimStream, received: &mut BytesMut) -> Option<(i32, Bytes)> {
+async fn request(stream: &Socket, received: &mut BytesMut) -> Option<(i32, Bytes)> {
     while received.len() < 4 || received.len() < 4 + (&received[..4]).get_i32() as usize {
         received.reserve(1 << 10);
         stream.read(received).await.ok().filter(|read| *read > 0)?;
@@ -107,7 +106,7 @@ fn encoded(response: &impl Encodable) -> BytesMut {
     body
 }
 
-async fn send(stream: &SimStream, id: i32, body: &[u8]) {
+async fn send(stream: &Socket, id: i32, body: &[u8]) {
     let mut frame = BytesMut::new();
     frame.put_i32(4 + body.len() as i32);
     frame.put_i32(id);
@@ -117,7 +116,7 @@ async fn send(stream: &SimStream, id: i32, body: &[u8]) {
 }
 
 /// Returns connections that log in by PLAIN.
-fn peers(client: &SimNode, password: &str) -> Rc<Peers<SimRuntime>> {
+fn peers(client: &SimNode, password: &str) -> Rc<Peers> {
     let (user, password) = ("node".to_owned(), Secret::new(password));
     let mechanism = Mechanism::Plain;
     let login = ClientLogin { mechanism, user, password, by_token: false, tokens: None, kerberos: None };
@@ -125,7 +124,7 @@ fn peers(client: &SimNode, password: &str) -> Rc<Peers<SimRuntime>> {
     Peers::secure(client.runtime(), NameLookups::new(Blocking::inline()), security, "test", TaskGroup::Replication)
 }
 
-async fn call(peers: &Peers<SimRuntime>, to: &SimNode, message: &'static str) -> Result<Bytes, PeerError> {
+async fn call(peers: &Peers, to: &SimNode, message: &'static str) -> Result<Bytes, PeerError> {
     let request = NodeCallRequest { message: Bytes::from_static(message.as_bytes()) };
     let to = Endpoint { host: to.ip().to_string(), port: PORT };
     peers.call(&to, 0, &request, Duration::from_secs(1)).await.map(|answer| answer.message)

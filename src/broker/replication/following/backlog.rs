@@ -8,7 +8,6 @@ use coreline_cluster::replication::backlog::ANY_LAG;
 use coreline_cluster::replication::following::LogEnd;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::replica_fetch::STREAMING;
-use coreline_io::Runtime;
 use std::rc::Rc;
 
 /// Added to the number of the core in the number of a session. No machine has so many cores.
@@ -16,7 +15,7 @@ const SESSIONS_FROM: i32 = 1 << 15;
 /// The longest time for which the leader may wait with a response. Partitions leave only when one arrives.
 const WAIT_MS_MAX: i32 = 500;
 
-impl<R: Runtime> Follower<R> {
+impl Follower {
     /// Returns true if a partition can be fetched on the connection for backlogs.
     pub(super) fn can_stream(&self, id: PartitionId) -> bool {
         !self.with_gaps.borrow().contains(&id)
@@ -44,7 +43,7 @@ impl<R: Runtime> Follower<R> {
 
     /// Replaces the session of a connection without partitions by an empty one. The leader would otherwise go on expecting
     /// acknowledgements on it, and take this follower for a slow one when it judges the others.
-    pub(super) async fn end_backlog_session(&self, fetcher: &Fetcher, connection: &Connection<R>) {
+    pub(super) async fn end_backlog_session(&self, fetcher: &Fetcher, connection: &Connection) {
         fetcher.following.borrow_mut().begin();
         let terms = Terms { max_wait_ms: 0, ..self.backlog_terms(0) };
         // A leader that does not get this ends the session by itself, later.

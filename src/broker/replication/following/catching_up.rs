@@ -19,7 +19,6 @@ use coreline_cluster::replication::long_link::Link;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_formats::protocol::replica_fetch::{ONLY_LIGHT, STREAMING};
-use coreline_io::Runtime;
 use coreline_store::LeadingGap;
 use futures_util::future::select;
 use std::collections::BTreeMap;
@@ -65,9 +64,9 @@ fn add_later(earlier: &mut Received, later: Received) {
     earlier.commit = later.commit.or(earlier.commit.take());
 }
 
-impl<R: Runtime> Follower<R> {
+impl Follower {
     /// Fetches a few partitions at a time on one connection, until none is far behind any more.
-    pub(super) async fn catch_up_on(self: &Rc<Self>, fetcher: &Fetcher, connection: &Connection<R>) -> Result<(), End> {
+    pub(super) async fn catch_up_on(self: &Rc<Self>, fetcher: &Fetcher, connection: &Connection) -> Result<(), End> {
         fetcher.following.borrow_mut().begin();
         let (mut link, mut version) = (Link::default(), 0);
         while !fetcher.is_empty() && !connection.is_used_up() {
@@ -134,7 +133,7 @@ impl<R: Runtime> Follower<R> {
     async fn fetch_round(
         self: &Rc<Self>,
         fetcher: &Fetcher,
-        connection: &Connection<R>,
+        connection: &Connection,
         Round { requests, version, terms }: Round,
         all: &mut BTreeMap<PartitionId, Received>,
     ) -> Result<usize, End> {

@@ -7,7 +7,6 @@ use crate::peers::Connection;
 use coreline_cluster::replication::fetch_pace::{FetchPace, InProgress, Response, SHORT_COMMIT_BYTES, Wanted};
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::replica_fetch::{LIGHT, ONLY_LIGHT, ReplicaFetchResponse, ReplicaNews, STREAMING};
-use coreline_io::Runtime;
 use coreline_store::LeadingGap;
 use futures_util::future::LocalBoxFuture;
 use std::collections::VecDeque;
@@ -69,9 +68,9 @@ impl InFlight<'_> {
     }
 }
 
-impl<R: Runtime> Follower<R> {
+impl Follower {
     /// Fetches on one connection until it ends, or nothing is left to fetch.
-    pub(super) async fn keep_up_on(self: &Rc<Self>, fetcher: &Fetcher, connection: &Connection<R>) -> Result<(), End> {
+    pub(super) async fn keep_up_on(self: &Rc<Self>, fetcher: &Fetcher, connection: &Connection) -> Result<(), End> {
         fetcher.following.borrow_mut().begin();
         fetcher.heard.replace(connection.heard());
         let bytes_max = self.response_bytes_max().unsigned_abs() as usize;
@@ -110,7 +109,7 @@ impl<R: Runtime> Follower<R> {
     async fn exchange<'a>(
         self: &Rc<Self>,
         fetcher: &Fetcher,
-        connection: &'a Connection<R>,
+        connection: &'a Connection,
         in_flight: &mut InFlight<'a>,
     ) -> Result<(), End> {
         let is_backlog = fetcher.purpose == Purpose::Backlog;

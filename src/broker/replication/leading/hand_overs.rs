@@ -5,7 +5,6 @@ use crate::replication::common::is_in_sync;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::voters::Voter;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId};
-use coreline_io::Runtime;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(1);
 /// is acknowledged before all in-sync replicas have it.
 pub(super) type HandOvers = BTreeMap<PartitionId, (LeaderEpoch, i64)>;
 
-impl<R: Runtime> Leader<R> {
+impl Leader {
     /// Returns true if `acks=1` counts as `acks=all` in a partition.
     ///
     /// When a whole cluster shuts down, no controller is left to arrange a hand-over, and any of the replicas may return first.

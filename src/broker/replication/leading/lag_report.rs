@@ -2,12 +2,11 @@
 
 use super::Leader;
 use coreline_cluster::replication::leading::lag_metrics::Lags;
-use coreline_io::Runtime;
 
 /// Number of partitions in one step.
 const STEP: usize = 32;
 
-impl<R: Runtime> Leader<R> {
+impl Leader {
     /// Returns how far the followers of the partitions that this shard leads are behind. Calls `pause` after each short
     /// step, so that other tasks may run.
     pub(crate) async fn report(&self, pause: &impl AsyncFn()) -> Lags {

@@ -6,10 +6,9 @@ use crate::lease::IN_DOUBT;
 use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_config::DynamicValues;
 use coreline_formats::ids::{BrokerId, PartitionId};
-use coreline_io::Runtime;
 use std::time::Duration;
 
-impl<R: Runtime> Leader<R> {
+impl Leader {
     /// Refuses the waiting appends of partitions whose leadership is in doubt. Their producers would wait until their own
     /// timeouts for followers that have another leader.
     pub(crate) fn refuse_in_doubt(&self) {
@@ -37,7 +36,7 @@ impl<R: Runtime> Leader<R> {
 }
 
 /// Returns true if any replica of a partition can be elected. The file of this node stands for those of the controllers.
-fn elects_uncleanly<R: Runtime>(shard: &Shard<R>, id: PartitionId) -> bool {
+fn elects_uncleanly(shard: &Shard, id: PartitionId) -> bool {
     let unclean = shard.config.flag(DynamicValues::default(), "unclean.leader.election.enable");
     let (own, image) = (ElectionSettings { unclean, ..ElectionSettings::default() }, shard.image());
     image.topic_by_id(id.topic).is_some_and(|topic| own.of_topic(&image, topic).unclean)

@@ -9,14 +9,13 @@ use coreline_cluster::controller::commands::IsrChange;
 use coreline_cluster::stalls::Standing;
 use coreline_cluster::stalls::followers::Process;
 use coreline_formats::ids::{BrokerId, PartitionId};
-use coreline_io::Runtime;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// The number of checks within the stall threshold. A stall is noticed at most one check late.
 const CHECKS: u32 = 5;
 
-impl<R: Runtime> Leader<R> {
+impl Leader {
     /// Notes that there are records for a connection of a follower.
     pub(crate) fn expect_acknowledgement(&self, session: &Serving, now: Duration) {
         // A follower that catches up rests between its requests.

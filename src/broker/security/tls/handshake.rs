@@ -3,7 +3,7 @@
 
 use super::session::TlsSession;
 use super::stream::TlsStream;
-use coreline_io::{Clock, IoError, Runtime, Stream};
+use coreline_io::{IoError, Runtime, Socket, Stream};
 use coreline_shards::Blocking;
 use coreline_shards::blocking::BlockingFailed;
 use futures_util::future::{Either, select};
@@ -52,7 +52,7 @@ pub(super) enum HandshakeError {
 
 /// Waits until a client has sent something. Good ones may do that late: some consumers go on with their connections only
 /// when they ask for records.
-pub(super) async fn wait_for_client<R: Runtime>(runtime: &R, stream: &R::Stream) -> Result<(), HandshakeError> {
+pub(super) async fn wait_for_client(runtime: &Runtime, stream: &Socket) -> Result<(), HandshakeError> {
     match select(pin!(stream.buffered(1)), pin!(runtime.sleep(TIME_MAX))).await {
         Either::Left((has_begun, _)) => has_begun?.then_some(()).ok_or(HandshakeError::Closed),
         Either::Right(_) => Err(HandshakeError::TooLong),
@@ -60,12 +60,12 @@ pub(super) async fn wait_for_client<R: Runtime>(runtime: &R, stream: &R::Stream)
 }
 
 /// Completes a handshake on a new connection. If it fails, the connection is closed, and the peer knows why.
-pub(super) async fn complete<R: Runtime>(
-    runtime: &R,
+pub(super) async fn complete(
+    runtime: &Runtime,
     helpers: &Blocking,
-    stream: R::Stream,
+    stream: Socket,
     session: TlsSession,
-) -> Result<TlsStream<R::Stream>, HandshakeError> {
+) -> Result<TlsStream<Socket>, HandshakeError> {
     let result = {
         let handshake = pin!(take_steps(helpers, &stream, Box::new(session)));
         match select(handshake, pin!(runtime.sleep(TIME_MAX))).await {
@@ -88,9 +88,9 @@ pub(super) async fn complete<R: Runtime>(
 
 /// Waits until the server has accepted this client, or has not said anything for a moment. Otherwise the first request
 /// would be lost, and nobody would know why.
-async fn await_verdict<R: Runtime>(
-    runtime: &R,
-    stream: &R::Stream,
+async fn await_verdict(
+    runtime: &Runtime,
+    stream: &Socket,
     mut session: Box<TlsSession>,
 ) -> Result<Box<TlsSession>, HandshakeError> {
     let heard = {
@@ -185,7 +185,7 @@ impl HandshakePlaces {
 
     /// Takes a place; waits while there is none. Shards that take one at the same moment may exceed the limit by one
     /// each.
-    pub(in crate::security) async fn take(&self, clock: &impl Clock) -> HandshakePlace<'_> {
+    pub(in crate::security) async fn take(&self, clock: &Runtime) -> HandshakePlace<'_> {
         while self.are_taken() {
             clock.sleep(PLACE_RETRY).await;
         }

@@ -10,8 +10,8 @@ use super::*;
 use crate::security::ServerSecurity;
 use bytes::{Bytes, BytesMut};
 use coreline_config::ListenerId;
-use coreline_io::sim::{SimOptions, SimRuntime, SimWorld};
-use coreline_io::{Clock, ListenOptions, Listener, Net};
+use coreline_io::sim::{SimOptions, SimWorld};
+use coreline_io::{ListenOptions, Runtime, Socket};
 use coreline_security::SecurityProtocol;
 use coreline_security::certificate_authority::Authority;
 use coreline_security::settings::ListenerSecurity;
@@ -26,9 +26,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-type SimStream = <SimRuntime as Net>::Stream;
-type Accepted = IoResult<(TlsStream<SimStream>, Option<Principal>)>;
-type Connected = IoResult<TlsStream<SimStream>>;
+type Accepted = IoResult<(TlsStream<Socket>, Option<Principal>)>;
+type Connected = IoResult<TlsStream<Socket>>;
 
 const HOUR: Duration = Duration::from_secs(3600);
 /// The server of most tests.
@@ -78,7 +77,7 @@ async fn load(server: &TlsSettings, client: &TlsSettings) -> (TlsServer, TlsClie
 }
 
 /// Returns the server's and the client's end of a new connection.
-fn pair(world: &SimWorld) -> (TlsStream<SimStream>, TlsStream<SimStream>) {
+fn pair(world: &SimWorld) -> (TlsStream<Socket>, TlsStream<Socket>) {
     let authority = new_authority();
     let server = settings(Some(&identity(&authority, HOST)), None, &[]);
     let client = settings(None, Some(authority.certificate()), &[]);
@@ -100,7 +99,7 @@ fn text(len: usize) -> Bytes {
 }
 
 /// Sends a text, in parts of these sizes.
-async fn send(stream: &TlsStream<SimStream>, mut text: Bytes, part: usize) {
+async fn send(stream: &TlsStream<Socket>, mut text: Bytes, part: usize) {
     let mut parts = VecDeque::new();
     while !text.is_empty() {
         parts.push_back(text.split_to(text.len().min(part)));
@@ -110,7 +109,7 @@ async fn send(stream: &TlsStream<SimStream>, mut text: Bytes, part: usize) {
 }
 
 /// Reads this many bytes, with room for `room` at a time.
-async fn receive(stream: &TlsStream<SimStream>, len: usize, room: usize) -> Vec<u8> {
+async fn receive(stream: &TlsStream<Socket>, len: usize, room: usize) -> Vec<u8> {
     let mut received = Vec::new();
     while received.len() < len {
         let mut buf = BytesMut::with_capacity(room);
@@ -203,7 +202,7 @@ fn a_read_that_is_given_up_loses_nothing() {
 
 #[test]
 fn every_end_is_the_end_of_the_stream_or_an_error() {
-    let end = |seed: u64, finish: fn(TlsStream<SimStream>)| {
+    let end = |seed: u64, finish: fn(TlsStream<Socket>)| {
         let world = SimWorld::new(seed, SimOptions::default());
         let (server, client) = pair(&world);
         world.block_on(async {
@@ -309,11 +308,11 @@ fn both_sides_decide_whom_they_trust() {
 
 /// Connects a client with a configuration of its own.
 async fn open(
-    from: &SimRuntime,
+    from: &Runtime,
     to: SocketAddr,
     config: &Arc<ClientConfig>,
     host: &'static str,
-) -> Result<TlsStream<SimStream>, HandshakeError> {
+) -> Result<TlsStream<Socket>, HandshakeError> {
     let session = TlsSession::client(Arc::clone(config), ServerName::try_from(host).expect("a name"));
     let stream = from.connect(to).await.expect("open");
     handshake::complete(from, &Blocking::inline(), stream, session.expect("a client")).await

@@ -37,19 +37,19 @@ pub(super) enum Request {
 }
 
 /// The file as a startup finds it. It is read before the journal, and changed only after that has turned out to be whole.
-pub(crate) struct SavedStates<R: Runtime>(Result<(R::File, Result<FileContents, StoreError>), StoreError>);
+pub(crate) struct SavedStates(Result<(File, Result<FileContents, StoreError>), StoreError>);
 
-impl<R: Runtime> SavedStates<R> {
+impl SavedStates {
     /// Reads the file in `journal_dir`. Returns `None` if there is none.
-    pub(crate) async fn read(rt: &R, journal_dir: &Path) -> Option<Self> {
+    pub(crate) async fn read(rt: &Runtime, journal_dir: &Path) -> Option<Self> {
         let file = match rt.open(&journal_dir.join(STATES_FILE), OpenOptions::default()).await {
             Ok(file) => file,
             Err(error) if error.kind == IoErrorKind::NotFound => return None,
             Err(error) => return Some(Self(Err(StoreError::io("read the partitions' states")(error)))),
         };
         let read = async {
-            let contents = read_states::<R>(rt, &file).await?;
-            let damaged = contents.damaged || is_corrupt_frame::<R>(&file, contents.position).await?;
+            let contents = read_states(rt, &file).await?;
+            let damaged = contents.damaged || is_corrupt_frame(&file, contents.position).await?;
             Ok(FileContents { damaged, ..contents })
         };
         let contents = read.await;
@@ -63,9 +63,9 @@ impl<R: Runtime> SavedStates<R> {
     }
 }
 
-impl<R: Runtime> StateCheckpoints<R> {
+impl StateCheckpoints {
     /// Takes over the file. After a clean shutdown its states are not valid, and it is removed instead.
-    pub(crate) async fn recover(&self, saved: SavedStates<R>, is_clean: bool) -> Result<(), StoreError> {
+    pub(crate) async fn recover(&self, saved: SavedStates, is_clean: bool) -> Result<(), StoreError> {
         if is_clean { self.remove().await } else { self.use_unless_corrupt(saved).await }
     }
 
@@ -78,7 +78,7 @@ impl<R: Runtime> StateCheckpoints<R> {
 
     /// Makes the last frame durable, whose sync may have failed. Each frame before it was synced
     /// before the next one was written. Removes the file if it is corrupt, or if the device cannot read it.
-    async fn use_unless_corrupt(&self, saved: SavedStates<R>) -> Result<(), StoreError> {
+    async fn use_unless_corrupt(&self, saved: SavedStates) -> Result<(), StoreError> {
         let (file, read) = saved.0?;
         let why = match read {
             Ok(contents) if !contents.damaged => return self.take_over(&file, contents).await,
@@ -90,7 +90,7 @@ impl<R: Runtime> StateCheckpoints<R> {
         self.remove().await
     }
 
-    async fn take_over(&self, file: &R::File, contents: FileContents) -> Result<(), StoreError> {
+    async fn take_over(&self, file: &File, contents: FileContents) -> Result<(), StoreError> {
         let FileContents { states: recovered, last, position, sequence, .. } = contents;
         // Written in place, because this needs no free disk space.
         write_again(&self.rt, file, last, position)
@@ -160,8 +160,8 @@ pub(super) struct FileContents {
 }
 
 /// Reads the file.
-pub(super) async fn read_states<R: Runtime>(rt: &R, file: &R::File) -> Result<FileContents, StoreError> {
-    let mut reader = FrameReader::<R>::new(file);
+pub(super) async fn read_states(rt: &Runtime, file: &File) -> Result<FileContents, StoreError> {
+    let mut reader = FrameReader::new(file);
     let (mut sequence, mut last, mut position, mut states) = (0, 0, 0, IdMap::default());
     while let Some((_, entries)) = reader.next(Some((LAP, sequence))).await? {
         sequence += 1;
@@ -178,13 +178,13 @@ pub(super) async fn read_states<R: Runtime>(rt: &R, file: &R::File) -> Result<Fi
             rt.yield_if_due().await;
         }
     }
-    let damaged = has_later_frame::<R>(file, position, sequence).await?;
+    let damaged = has_later_frame(file, position, sequence).await?;
     Ok(FileContents { states, last, position, sequence, damaged })
 }
 
 /// Returns true if something else than a torn frame begins at `at`: a frame within one sector is there or not. It was
 /// durable then, and may have invalidated a state.
-async fn is_corrupt_frame<R: Runtime>(file: &R::File, at: u64) -> Result<bool, StoreError> {
+async fn is_corrupt_frame(file: &File, at: u64) -> Result<bool, StoreError> {
     let bytes = file.read_at(at, SECTOR).await.map_err(StoreError::io("read the partitions' states"))?;
     let is_longer = |header: FrameHeader| FRAME_HEADER_LEN + header.length as usize > SECTOR;
     let may_be_torn = FrameHeader::parse(&bytes).is_some_and(is_longer);
@@ -193,7 +193,7 @@ async fn is_corrupt_frame<R: Runtime>(file: &R::File, at: u64) -> Result<bool, S
 
 /// Returns true if there is a valid frame with a later number at `from` or after it. A crash leaves none, because each
 /// frame is synced before the next one is written.
-async fn has_later_frame<R: Runtime>(file: &R::File, from: u64, sequence: u64) -> Result<bool, StoreError> {
+async fn has_later_frame(file: &File, from: u64, sequence: u64) -> Result<bool, StoreError> {
     let size = file.size().await.map_err(StoreError::io("read the partitions' states"))?;
     let mut at = from;
     while at < size {
@@ -203,7 +203,7 @@ async fn has_later_frame<R: Runtime>(file: &R::File, from: u64, sequence: u64) -
             if header.is_none_or(|header| header.lap != LAP || header.sequence <= sequence) {
                 continue;
             }
-            let mut reader = FrameReader::<R>::at(file, at + block as u64);
+            let mut reader = FrameReader::at(file, at + block as u64);
             if reader.next(None).await?.is_some() {
                 return Ok(true);
             }

@@ -87,13 +87,13 @@ impl Invalidated {
 }
 
 /// The state checkpoints of a shard: their file, and what it held at startup.
-pub(crate) struct StateCheckpoints<R: Runtime> {
-    rt: R,
-    lifecycle: Rc<Lifecycle<R>>,
+pub(crate) struct StateCheckpoints {
+    rt: Runtime,
+    lifecycle: Rc<Lifecycle>,
     partitions: Rc<Partitions>,
     path: PathBuf,
     /// The open file; `None` until something is written.
-    file: RefCell<Option<R::File>>,
+    file: RefCell<Option<File>>,
     position: Cell<u64>,
     sequence: Cell<u64>,
     /// The length of the current states when the file was last read or compacted.
@@ -112,8 +112,8 @@ pub(crate) struct StateCheckpoints<R: Runtime> {
     needs_checkpoint: RefCell<IdMap<()>>,
 }
 
-impl<R: Runtime> StateCheckpoints<R> {
-    pub(crate) fn new(common: &Common<R>, journal_dir: &Path) -> Rc<Self> {
+impl StateCheckpoints {
+    pub(crate) fn new(common: &Common, journal_dir: &Path) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),
             lifecycle: Rc::clone(&common.lifecycle),
@@ -286,7 +286,7 @@ impl<R: Runtime> StateCheckpoints<R> {
     /// Writes the file again, without outdated states. Removes it if it is corrupt.
     async fn compact(&self) -> IoResult<()> {
         let file = self.rt.open(&self.path, OpenOptions::default()).await?;
-        let contents = match read_states::<R>(&self.rt, &file).await {
+        let contents = match read_states(&self.rt, &file).await {
             // The last frame must be whole, too: it was synced, and may have invalidated a state.
             Ok(contents) if !contents.damaged && contents.sequence >= self.sequence.get() => contents,
             damaged => {
@@ -301,7 +301,7 @@ impl<R: Runtime> StateCheckpoints<R> {
             // Either the old or the new file may be in place, and the open file may have been replaced.
             self.file.take();
             let file = self.rt.open(&self.path, OpenOptions::default()).await?;
-            let contents = read_states::<R>(&self.rt, &file).await.map_err(unreadable)?;
+            let contents = read_states(&self.rt, &file).await.map_err(unreadable)?;
             self.position.set(contents.position);
             self.sequence.set(contents.sequence);
         }

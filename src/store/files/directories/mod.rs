@@ -30,12 +30,12 @@ const RENAMES_MAX: usize = 64;
 pub(crate) type IsKnown = Box<dyn Fn(&str, i32) -> bool>;
 
 /// Renames and removes the directories of partitions, and tracks the topics that they belonged to.
-pub(crate) struct Directories<R: Runtime> {
-    rt: R,
+pub(crate) struct Directories {
+    rt: Runtime,
     options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle<R>>,
+    lifecycle: Rc<Lifecycle>,
     reserve: Rc<Reserve>,
-    files: Rc<PartitionFiles<R>>,
+    files: Rc<PartitionFiles>,
     waiting: RefCell<VecDeque<PathBuf>>,
     /// A task that removes the `waiting` directories is running.
     is_removing: Cell<bool>,
@@ -50,8 +50,8 @@ pub(crate) struct Directories<R: Runtime> {
     renames: Vec<Rc<Semaphore>>,
 }
 
-impl<R: Runtime> Directories<R> {
-    pub(crate) fn new(common: &Common<R>, reserve: &Rc<Reserve>, files: &Rc<PartitionFiles<R>>) -> Rc<Self> {
+impl Directories {
+    pub(crate) fn new(common: &Common, reserve: &Rc<Reserve>, files: &Rc<PartitionFiles>) -> Rc<Self> {
         Rc::new(Self {
             rt: common.rt.clone(),
             options: Rc::clone(&common.options),

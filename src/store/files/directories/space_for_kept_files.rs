@@ -7,13 +7,12 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::topic_name::{
     DAMAGED_SUFFIX, DELETED_SUFFIX, DIRECTORY_NAME_LEN_MAX, OUTDATED_SUFFIX, parse_directory_aside,
 };
-use coreline_io::Runtime;
 use std::rc::Rc;
 
 /// The largest number of directories with corrupt or outdated files that a node keeps.
 const KEPT_MAX: usize = 16;
 
-impl<R: Runtime> Directories<R> {
+impl Directories {
     /// Returns the total size of the files in `dir`; `None` if there are none.
     pub(crate) async fn bytes_in(&self, dir: &PartitionPath) -> Option<u64> {
         let files = self.files.list(dir).await.unwrap_or_default();

@@ -27,14 +27,14 @@ use coreline_formats::protocol::topic_name::{
     BROKER_ENTRIES, DAMAGED_SUFFIX, DELETED_SUFFIX, OUTDATED_SUFFIX, STRAY_SUFFIX, directory_aside, parse_directory,
     parse_directory_aside,
 };
-use coreline_io::{DirEntry, IoErrorKind, IoResult, Runtime};
+use coreline_io::{DirEntry, IoErrorKind, IoResult};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 /// The largest number of directories without a topic that a log message names.
 const NAMED_MAX: usize = 5;
 
-impl<R: Runtime> Directories<R> {
+impl Directories {
     /// Logs those directories in `entries` that belong to no partition of this node. Waits until the metadata is known.
     pub(super) async fn log_strays(&self, entries: Vec<DirEntry>) {
         let is_known = loop {

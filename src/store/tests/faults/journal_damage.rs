@@ -9,8 +9,8 @@ use bytes::Bytes;
 use coreline_formats::log::journal::salvage::{LapPart, Salvage};
 use coreline_formats::log::journal::{Entry, FRAME_HEADER_LEN, FrameBuilder, FrameHeader, decode_frame};
 use coreline_formats::log::log_config::LogConfig;
+use coreline_io::BLOCK;
 use coreline_io::sim::{CrashKind, DiskOp, SimNode};
-use coreline_io::{BLOCK, Clock, Disk};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

@@ -9,7 +9,6 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::batch;
 use coreline_formats::log::partition_state::segment_list::{self, SegmentList};
-use coreline_io::Clock;
 use coreline_io::sim::{DiskOp, SimNode, SimWorld};
 use std::path::PathBuf;
 use std::time::Duration;

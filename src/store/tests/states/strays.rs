@@ -5,7 +5,6 @@ use crate::tests::harness::*;
 use crate::tests::replicas::{append, ends, open_as, replica, stored};
 use crate::*;
 use coreline_formats::ids::{LeaderEpoch, Offset};
-use coreline_io::Clock;
 use coreline_io::sim::{DiskOp, SimNode};
 use std::cell::Cell;
 use std::path::{Path, PathBuf};

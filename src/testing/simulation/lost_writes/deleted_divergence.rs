@@ -6,7 +6,6 @@ use crate::cluster::ClusterPlan;
 use crate::records::{self, Codec, RecordId, Sequence};
 use crate::scenario::Scenario;
 use crate::small_cluster::{ALL, produce, scenario, with_cluster_of};
-use coreline_io::Clock;
 use coreline_io::sim::SimRng;
 
 /// The old leader has the batch at offset 5, and `more` records after it. The log of its successor begins at 7.

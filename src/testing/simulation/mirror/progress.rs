@@ -12,7 +12,6 @@ use crate::replicas::{self, CONSUMER};
 use crate::small_cluster::{ALL, TOPIC, lost, produce, scenario};
 use crate::world::World;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, MirrorRow, flag};
-use coreline_io::Clock;
 use futures_util::future::select;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{ApiKey, IncrementalAlterConfigsRequest};

@@ -14,7 +14,7 @@ use crate::small_cluster::{TOPIC, lost};
 use crate::world::{World, fail};
 use coreline_formats::log::batch;
 use coreline_formats::protocol::share::redrive::{Letter, Position, RedriveRequest, Verdict};
-use coreline_io::{Clock, Monotonic};
+use coreline_io::Monotonic;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::Duration;

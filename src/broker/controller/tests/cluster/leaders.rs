@@ -8,6 +8,7 @@ use coreline_cluster::controller::elections::NO_LEADER;
 use coreline_cluster::controller::{Member, PartitionImage, Registration};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex};
 use coreline_formats::log::journal::salvage::{LEFT_FILE, LogEnd, LogEnds, encode_log_ends};
+use coreline_io::Runtime;
 
 /// Waits until all brokers serve, and creates a topic whose partitions have these replicas. Returns the machine that
 /// leads the quorum.
@@ -367,7 +368,7 @@ fn end_before_registration(cluster: &Cluster, leader: usize, at: usize) {
     let (id, config) = (BrokerId(config.node_id), Arc::clone(config));
     let last = cluster.image(leader).expect("the node runs").brokers[&id].epoch;
     node.restart();
-    on_node(&cluster.world, node, async move |rt: SimRuntime| {
+    on_node(&cluster.world, node, async move |rt: Runtime| {
         let opened = Controller::open_with(rt, config, fatal(), helpers(), LOG_BYTES).await;
         let controller = opened.expect("the directory is formatted");
         controller.start().await.expect("the files are whole");

@@ -3,7 +3,7 @@
 use crate::security::tls::handshake::{self, HandshakeError};
 use crate::security::tls::{TlsSession, fuzz};
 use coreline_io::linux::Backend;
-use coreline_io::{ListenOptions, Listener as _, Runtime};
+use coreline_io::{ListenOptions, Runtime};
 use coreline_shards::threads::{ShardsOptions, run};
 use coreline_shards::{Blocking, CoreSelection, MeshProtocol};
 use futures_util::future::join;
@@ -42,7 +42,7 @@ impl ResolvesServerCert for Watched {
 }
 
 /// Connects a client to a server, both on this core.
-async fn connect<R: Runtime>(runtime: &R, server: Arc<ServerConfig>) -> Result<(), HandshakeError> {
+async fn connect(runtime: &Runtime, server: Arc<ServerConfig>) -> Result<(), HandshakeError> {
     let helpers = Blocking::named(HELPER, 1).expect("a thread");
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let listener = runtime.listen(address, ListenOptions::default()).await?;
