@@ -1,7 +1,7 @@
 //! Decides which moves of a plan start now.
 //!
 //! Each broker copies only a few replicas at a time. So each of them is done soon and frees the space of the old replica, a
-//! cancellation wastes little, and most of a plan can still change. How fast a broker copies is up to [the pace](super::move_rate_controller).
+//! cancellation wastes little, and most of a plan can still change. How fast a broker copies is up to [the pace](coreline_pacing::move_rate).
 
 use super::Plan;
 use coreline_cluster::controller::ClusterImage;
@@ -19,11 +19,11 @@ const STEP_MAX: usize = 100;
 
 /// The moves of a plan that have not started, by the first broker that they copy to.
 #[derive(Clone, Debug, Default)]
-pub struct Schedule(BTreeMap<Option<BrokerId>, VecDeque<Move>>);
+pub(crate) struct Schedule(BTreeMap<Option<BrokerId>, VecDeque<Move>>);
 
 impl Schedule {
     /// Creates the schedule of these moves. Those to one broker start in their order.
-    pub fn new(moves: Vec<Move>) -> Self {
+    pub(crate) fn new(moves: Vec<Move>) -> Self {
         let mut queues: BTreeMap<_, VecDeque<Move>> = BTreeMap::new();
         for planned in moves {
             let receiver = planned.receivers().next();
@@ -34,7 +34,7 @@ impl Schedule {
 
     /// Takes over a newer plan. One that only improves the balance does not replace an unfinished one of the same kind: plans
     /// reach their goal by different moves, and alternating between them copies more than either.
-    pub fn update(&mut self, plan: Plan) {
+    pub(crate) fn update(&mut self, plan: Plan) {
         // Necessary moves come first in a plan, and so in each queue.
         let mut firsts = self.0.values().filter_map(VecDeque::front).peekable();
         let is_unfinished = firsts.peek().is_some() && firsts.all(|first| first.reason.is_optional());
@@ -44,7 +44,7 @@ impl Schedule {
     }
 
     /// Removes and returns the moves that start now. Drops those that are no longer possible.
-    pub fn next(&mut self, image: &ClusterImage) -> Vec<Move> {
+    pub(crate) fn next(&mut self, image: &ClusterImage) -> Vec<Move> {
         let mut copies: BTreeMap<BrokerId, (usize, i64)> = BTreeMap::new();
         let add = |copies: &mut BTreeMap<BrokerId, (usize, i64)>, broker, bytes| {
             let (count, sum) = copies.entry(broker).or_default();

@@ -1,8 +1,8 @@
-//! The balancer: decides which replicas move to other brokers or disks, and which replicas should lead. [`driver`]
-//! runs it on a shard, which it reaches through [`host`], and [`handlers`] has its APIs.
+//! The balancer: decides which replicas move to other brokers or disks, and which replicas should lead. `driver`
+//! runs it on a shard, `handlers` has its APIs, and [`plug()`] connects both to the broker.
 //! [`core_balancing`](coreline_cluster::controller::core_balancing) does the same for the cores of one broker.
 //!
-//! [`plan`] is a function of the metadata, the loads that brokers report, and a [`Goal`]. It works on a model in which every
+//! `plan` is a function of the metadata, the loads that brokers report, and a `Goal`. It works on a model in which every
 //! reassignment in progress is complete, so a plan that is computed halfway continues the earlier one.
 //!
 //! Plans are not stored. The metadata holds the task, the modes of brokers and the moves in progress, and the rest can
@@ -21,8 +21,6 @@
 //! | `leader_balancing` | preferred leaders |
 //! | `disk_balancing` | moves between the disks of a broker |
 //! | `concurrent_move_limits` | which planned moves start now |
-//! | `move_rate_controller` | how fast they are copied |
-//! | `broker_move_throttle` | keeps the copies of one broker to that rate |
 //! | `crash_loops` | which brokers keep restarting |
 //! | `plan_history` | what the balancer remembers between plans |
 //! | `rates` | the loads of a broker's replicas, from two samples |
@@ -31,39 +29,38 @@
 //! | `plan_steps` | the order of the steps of a plan |
 
 mod broker_fair_shares;
-pub mod broker_move_throttle;
 mod concurrent_move_limits;
 mod crash_loops;
 mod disk_balancing;
-pub mod driver;
+mod driver;
 mod evacuation;
-pub mod handlers;
-pub mod host;
+mod handlers;
 mod imbalance_penalty;
 mod leader_balancing;
 mod model;
 mod move_constraints;
-pub mod move_rate_controller;
 mod pause_conditions;
 mod plan_history;
 mod plan_steps;
+mod plug;
 mod rack_rules;
-pub mod rates;
+mod rates;
 mod replica_balancing;
 mod report;
 #[cfg(test)]
 mod tests;
 mod tolerance;
 
-pub use concurrent_move_limits::Schedule;
+pub(crate) use concurrent_move_limits::Schedule;
 pub(crate) use plan_history::{Memory, Situation};
-pub use plan_steps::{DiskMove, Goal, Plan, plan};
-pub use report::report;
-pub use tolerance::Tolerance;
+pub(crate) use plan_steps::{DiskMove, Goal, Plan, plan};
+pub use plug::plug;
+pub(crate) use report::report;
+pub(crate) use tolerance::Tolerance;
 
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::replica_loads::ReplicaLoadsResponse;
 use std::collections::BTreeMap;
 
 /// What the brokers that have responded report.
-pub type Loads = BTreeMap<BrokerId, ReplicaLoadsResponse>;
+pub(crate) type Loads = BTreeMap<BrokerId, ReplicaLoadsResponse>;

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// What a plan is to achieve, besides emptying the brokers that are being decommissioned.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Goal {
+pub(crate) struct Goal {
     /// A further broker to empty, for a dry run.
     pub decommission: Option<BrokerId>,
     /// Brokers whose replicas are re-created elsewhere.
@@ -46,7 +46,7 @@ impl Goal {
 
 /// A move of a replica between the disks of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DiskMove {
+pub(crate) struct DiskMove {
     /// The partition.
     pub partition: PartitionId,
     /// The broker.
@@ -61,7 +61,7 @@ pub struct DiskMove {
 
 /// What remains to be done.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Plan {
+pub(crate) struct Plan {
     /// At most one for each partition. The necessary ones come first.
     pub moves: Vec<Move>,
     /// Moves between disks.
@@ -78,7 +78,7 @@ pub struct Plan {
 
 impl Plan {
     /// Returns the reason of the first move; `None` if there is nothing to do.
-    pub fn reason(&self) -> Option<Reason> {
+    pub(crate) fn reason(&self) -> Option<Reason> {
         self.moves.first().map(|first| first.reason).or_else(|| Some(self.disk_moves.first()?.reason))
     }
 }
@@ -98,7 +98,7 @@ fn waits(image: &ClusterImage, goal: &Goal) -> BTreeMap<PartitionId, Wait> {
 }
 
 /// Returns the moves that reach a goal. This may take seconds in a large cluster: do not call it on a shard.
-pub fn plan(image: &ClusterImage, loads: &Loads, goal: &Goal) -> Plan {
+pub(crate) fn plan(image: &ClusterImage, loads: &Loads, goal: &Goal) -> Plan {
     let mut plan = Plan { paused: pause_conditions::pause(image, loads), waits: waits(image, goal), ..Plan::default() };
     if let Some(outage) = pause_conditions::outage(image) {
         plan.obstacles.push(outage);

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// One replica at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ReplicaSample {
+pub(crate) struct ReplicaSample {
     /// The size of the log.
     pub bytes: i64,
     /// The log end offset.
@@ -25,7 +25,7 @@ pub struct ReplicaSample {
 
 /// The replicas of one topic on one core, at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TopicSample {
+pub(crate) struct TopicSample {
     /// The replicas by partition.
     pub replicas: BTreeMap<PartitionId, ReplicaSample>,
     /// The bytes from producers since startup, and those to consumers.
@@ -33,7 +33,7 @@ pub struct TopicSample {
 }
 
 /// Returns the rows of one topic's replicas, from samples that are `time` apart. Without an earlier sample, all rates are 0.
-pub fn rows<'a>(
+pub(crate) fn rows<'a>(
     topic: TopicId,
     before: Option<&'a TopicSample>,
     after: &'a TopicSample,

@@ -11,7 +11,7 @@ use coreline_formats::protocol::replica_loads::ReplicaRow;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Describes the brokers, the moves in progress and a plan. Like [`plan`](super::plan), this must not run on a shard.
-pub fn report(image: &ClusterImage, loads: &Loads, plan: Plan, is_automatic: bool) -> DescribeBalanceResponse {
+pub(crate) fn report(image: &ClusterImage, loads: &Loads, plan: Plan, is_automatic: bool) -> DescribeBalanceResponse {
     let mut planned = Moves::default();
     for next in &plan.moves {
         let bytes = next.bytes * next.receivers().count() as i64;

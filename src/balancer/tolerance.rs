@@ -2,7 +2,7 @@
 
 /// How far a broker may be from its share, in percent of that share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Tolerance {
+pub(crate) struct Tolerance {
     /// For bytes and counts.
     pub stored_percent: i64,
     /// For rates, which vary from one measurement to the next.
@@ -11,7 +11,7 @@ pub struct Tolerance {
 
 impl Tolerance {
     /// A balancing run ends within this tolerance.
-    pub const TARGET: Self = Self { stored_percent: 2, rate_percent: 15 };
+    pub(crate) const TARGET: Self = Self { stored_percent: 2, rate_percent: 15 };
     /// An automatic run starts only beyond this one. The gap between the two prevents oscillation.
     pub(crate) const TRIGGER: Self = Self { stored_percent: 15, rate_percent: 40 };
 }

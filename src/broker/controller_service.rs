@@ -1,27 +1,26 @@
 //! The requests that a controller listener accepts: those of other nodes, and those of Kafka's tools with
 //! `--bootstrap-controller`. It works from the first moment of a start, when the node has no partitions yet.
 
-use super::controller::{Controller, ControllerHandle};
 use super::handlers::support::metadata_access::MetadataAccess;
 use super::handlers::{api_versions, close_connections, support::controller_apis};
-use super::metrics::{Meters, PageSource};
-use super::net::request_memory::Reservation;
-use super::net::timeline::{CurrentRequest, RequestTimeline};
-use super::net::{Close, Handled, RequestContext, Service, Session, TimedResponse};
-use bytes::{BufMut, Bytes, BytesMut};
+use super::metrics::PageSource;
+use super::open_listeners::{Refused, open_controller_listener};
+use bytes::BytesMut;
 use coreline_audit::Recorder;
-use coreline_cluster::controller::node_messages::{self, NodeResponse};
-use coreline_cluster::controller::{ClusterImage, CommandError};
-use coreline_formats::error_code::ErrorCode;
-use coreline_formats::protocol::frame::{begin_response, finish_response};
-use coreline_formats::protocol::node_call::{NodeCallRequest, NodeCallResponse};
-use coreline_formats::protocol::{ApiKey, Request, ResponseFrame, codec};
+use coreline_cluster::controller::ClusterImage;
+use coreline_controller::Controller;
+use coreline_formats::protocol::{ApiKey, codec};
 use coreline_io::{Runtime, TaskGroup};
 use coreline_monitoring::latency::Stage;
-use coreline_security::Resource;
-use coreline_security::acl_binding::Operation;
+use coreline_node::controller_handle::ControllerHandle;
+use coreline_node::metrics::Meters;
+use coreline_node::net::request_memory::Reservation;
+use coreline_node::net::timeline::{CurrentRequest, RequestTimeline};
+use coreline_node::net::{Close, Handled, RequestContext, Service, Session, TimedResponse};
+use coreline_node::security::ServerSecurity;
 use std::cell::Cell;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a tool waits for a controller that has not found the others yet.
@@ -29,19 +28,32 @@ const STARTED_WITHIN: Duration = Duration::from_secs(5);
 /// The pause before the next look whether the controller has started.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
-/// Encodes a [`NodeCallResponse`] without a copy of the second part of its message.
-fn encode_response(request: &Request, [first, second]: [Bytes; 2]) -> ResponseFrame {
-    let mut buf = begin_response(request.api, 0, request.header.correlation_id, 4 + first.len());
-    // A frame that is too large for its size field is not sent.
-    buf.put_i32(i32::try_from(first.len() + second.len()).unwrap_or(i32::MAX));
-    buf.put_slice(&first);
-    finish_response(&mut buf, second.len());
-    ResponseFrame { parts: [buf.freeze(), second].into_iter().filter(|part| !part.is_empty()).collect() }
+/// Opens the controller listener, if the node has one. It serves other nodes until this one stops. Returns where the
+/// listener expects the metrics of the node.
+pub(super) async fn serve_nodes(
+    runtime: &Runtime,
+    controller: &Rc<Controller>,
+    security: Arc<ServerSecurity>,
+    meters: Rc<Meters>,
+    audit: Option<Recorder>,
+) -> Result<PageSource, Refused> {
+    let metrics_page = PageSource::default();
+    if let Some(socket) = open_controller_listener(runtime, controller.config()).await? {
+        let service = ControllerService::new(
+            runtime.clone(),
+            Rc::clone(controller),
+            metrics_page.clone(),
+            Rc::clone(&meters),
+            audit,
+        );
+        controller.serve(socket, security, meters, service);
+    }
+    Ok(metrics_page)
 }
 
 /// Handles the requests of a controller listener.
 #[derive(Debug)]
-pub(super) struct ControllerService {
+struct ControllerService {
     runtime: Runtime,
     controller: Rc<Controller>,
     /// The request of a tool that is being handled. The log names its client.
@@ -54,7 +66,7 @@ pub(super) struct ControllerService {
 }
 
 impl ControllerService {
-    pub(super) fn new(
+    fn new(
         runtime: Runtime,
         controller: Rc<Controller>,
         metrics_page: PageSource,
@@ -70,31 +82,6 @@ impl ControllerService {
             meters,
             audit,
         })
-    }
-
-    /// Handles a message of another node.
-    fn handle_node_call(&self, context: RequestContext, body: Bytes) -> Result<Handled, Close> {
-        let RequestContext { request, mut timeline, rights, .. } = context;
-        let NodeCallRequest { message } = codec::decode(&request, body).map_err(Close::because)?;
-        if !rights.may(Operation::ClusterAction, Resource::Cluster) {
-            let why =
-                "this node is not authorized to join the cluster: grant its principal ClusterAction on the cluster";
-            let refused = CommandError::new(ErrorCode::ClusterAuthorizationFailed, why);
-            let message = node_messages::encode(&NodeResponse::Refused(refused), &[]);
-            let frame = codec::encode(&request, &NodeCallResponse { message });
-            return Ok(Handled::Ready(TimedResponse { frame, timeline }));
-        }
-        let (runtime, controller) = (self.runtime.clone(), Rc::clone(&self.controller));
-        // Started now, so that commands of one node are committed together.
-        let answer = self
-            .runtime
-            .spawn(TaskGroup::Cluster, "node call", async move { controller.answer_in_parts(message).await });
-        Ok(Handled::Pending(Box::pin(async move {
-            let parts = answer.await.map_err(Close::because)?;
-            timeline.mark_now(Stage::Wait, || runtime.now().nanos);
-            let frame = encode_response(&request, parts);
-            Ok(TimedResponse { frame, timeline })
-        })))
     }
 
     /// Lets the log name the clients that ask for changes here.
@@ -152,7 +139,7 @@ impl Service for ControllerService {
     ) -> Result<Handled, Close> {
         let body = body.freeze();
         let frame = match context.request.api.key {
-            ApiKey::NodeCall => return self.handle_node_call(context, body),
+            ApiKey::NodeCall => return self.controller.handle_node_call(context, body),
             ApiKey::ApiVersions => {
                 let image = self.controller.handle().map(|handle| handle.image()).unwrap_or_default();
                 api_versions::handle(
@@ -188,11 +175,12 @@ impl Service for ControllerService {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peers::{PeerError, Peers};
     use crate::server::tests::{config, start_node};
     use coreline_config::{BrokerConfig, Endpoint, Listener};
+    use coreline_formats::error_code::ErrorCode;
     use coreline_formats::protocol::codec::text;
     use coreline_io::sim::{SimOptions, SimWorld};
+    use coreline_node::peers::{PeerError, Peers};
     use coreline_shards::Blocking;
     use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
     use kafka_protocol::messages::create_topics_request::CreatableTopic;

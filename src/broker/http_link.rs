@@ -1,4 +1,4 @@
-//! The way from the HTTP side of a node (`src/admin`), which runs on threads of its own, to the cores. It asks for what it
+//! The way from the HTTP side of a node (`src/web`), which runs on threads of its own, to the cores. It asks for what it
 //! needs by queues; nothing here waits for it.
 //!
 //! ```text
@@ -10,15 +10,6 @@
 
 use super::handlers::Handlers;
 use super::metrics::{EndpointPage, Question};
-use super::net::on_behalf::{self, Asker};
-use super::net::request_memory::RequestMemory;
-use super::net::{Close, Service};
-use super::peers::PeerError;
-use super::security::ServerSecurity;
-use super::security::password_guard::PasswordGuard;
-use super::security::quota_usage::{KnownQuotas, Received, Usage};
-use super::shard::Shard;
-use crate::security::disconnections::Disconnections;
 use bytes::{Bytes, BytesMut};
 use coreline_cluster::controller::ClusterImage;
 use coreline_config::Endpoint;
@@ -28,6 +19,15 @@ use coreline_formats::protocol::frame::SIZE_LEN;
 use coreline_formats::protocol::{ApiKey, Request, ResponseFrame};
 use coreline_io::TaskGroup;
 use coreline_monitoring::metrics::http::{Reader, Resource};
+use coreline_node::Shard;
+use coreline_node::net::on_behalf::Asker;
+use coreline_node::net::request_memory::RequestMemory;
+use coreline_node::net::Close;
+use coreline_node::peers::PeerError;
+use coreline_node::security::ServerSecurity;
+use coreline_node::security::disconnections::Disconnections;
+use coreline_node::security::password_guard::PasswordGuard;
+use coreline_node::security::quota_usage::{KnownQuotas, Received, Usage};
 use coreline_security::{Identity, Rights};
 use flume::{Receiver, Sender, TrySendError, bounded};
 use futures_util::stream::{LocalBoxStream, StreamExt, unfold};
@@ -307,7 +307,8 @@ async fn answer_metered(
     let rights = Rights::unlimited();
     let received =
         Received { identity: &identity, rights: &rights, request: &header, bytes: frame.len(), core_nanos: 0 };
-    let usage = handlers
+    let usage = shard
+        .controller
         .look(|image| security.usage(&shard.runtime, &image.security.quotas, &KnownQuotas::default(), received));
     let is_fetch = header.api.key == ApiKey::Fetch;
     if is_fetch {
@@ -334,11 +335,11 @@ async fn answer_here(
     usage: Usage,
 ) -> Answer {
     let limited = |identity: &Identity, host: &Arc<str>| {
-        security.rights(identity, host, || handlers.look(|image| Arc::clone(&image.security.acls)))
+        security.rights(identity, host, || handlers.shard().controller.look(|image| Arc::clone(&image.security.acls)))
     };
     let LocalRequest { asker, frame, .. } = request;
-    let (mut memory, listener) = (memory.reserve_small(frame.len()), handlers.shard().config.registered_listener);
-    let answered = on_behalf::answer_counted(handlers, listener, &asker, limited, frame, &mut memory, usage).await;
+    let mut memory = memory.reserve_small(frame.len());
+    let answered = handlers.dispatcher.answer_on_behalf(&asker, &limited, frame, &mut memory, usage).await;
     answered.map_err(|Close(why)| NotAnswered { why, passes: false })
 }
 

@@ -1,11 +1,11 @@
 //! Opens the listening sockets of a node: those that all shards share, one for each listener of the configuration, the port
 //! of each core (`coreline.core.port`), and those for HTTP.
 
-use super::cores::core_brokers::{CORES_LISTENER, CoreBrokers};
-use super::fatal::ExitReason;
-use super::net::listener::OpenListener;
 use coreline_config::{BrokerConfig, Endpoint, ListenerId};
 use coreline_io::{IoError, IoErrorKind, ListenOptions, Listener, Runtime};
+use coreline_node::cores::core_brokers::{CORES_LISTENER, CoreBrokers};
+use coreline_node::fatal::ExitReason;
+use coreline_node::net::listener::OpenListener;
 use coreline_shards::ShardId;
 use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
 
@@ -76,7 +76,7 @@ pub(super) async fn open_controller_listener(
     })
 }
 
-/// Opens the listener of the HTTP side of a node (`src/admin`), which accepts connections on a thread of its own.
+/// Opens the listener of the HTTP side of a node (`src/web`), which accepts connections on a thread of its own.
 ///
 /// # Errors
 /// The exit code, and why nobody can connect there.
@@ -84,7 +84,7 @@ pub fn open_http_listener(address: &Endpoint) -> Result<TcpListener, (ExitReason
     open_for_http("coreline.http.listener", address)
 }
 
-/// Opens the listener for metrics and health checks, which `src/admin` serves, too.
+/// Opens the listener for metrics and health checks, which `src/web` serves, too.
 ///
 /// # Errors
 /// The exit code, and why the address cannot be bound.

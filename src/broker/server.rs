@@ -18,6 +18,7 @@
 //! | `open_shard` | opens the log of a shard, and puts together what the shard has |
 //! | `shard_count` | places the partitions again if the number of shards has changed |
 //! | `mesh_router` | takes the messages of other shards |
+//! | `linux` | runs a node on the threads of a real machine |
 //! | `error` | why a node does not start |
 
 mod cluster_defaults;
@@ -36,32 +37,33 @@ pub use super::open_listeners::open_metrics_listener;
 pub use error::ServerError;
 pub use node::{MetadataHook, Node, Ready, StoreTuning};
 
-use super::controller::{Controller, ControllerHandle, ControllerHelpers};
-use super::cores::balancing;
-use super::cores::connection_hand_over::{Arrivals, ConnectionMover};
-use super::cores::connection_spreading::LoadBoard;
-use super::cores::connection_steering::SteeringRules;
-use super::cores::messages::{BrokerMesh, Event, Reply, Request};
-use super::disks;
-use super::fatal::ExitReason;
+use super::controller_service::serve_nodes;
 use super::features::audit;
 use super::handlers::Handlers;
 use super::metrics::endpoint::{Endpoint as MetricsEndpoint, GatherReport, ReadQuorum};
-use super::metrics::{RoutingCounts, has_full_disk};
-use super::net::connection::ConnectionLimits;
-use super::net::listener::{self, ListenerOptions, OpenListener};
-use super::net::request_memory::RequestMemory;
-use super::open_controller::serve_nodes;
+use super::metrics::has_full_disk;
 use super::open_listeners::{open_listeners, probe_ports};
-use super::peers::Peers;
-use super::security::outgoing::Outgoing;
-use super::security::tls::check_node_certificates;
 use super::self_test;
-use super::shard::Shard;
 use coreline_cluster::controller::{ClusterImage, NamedAddress, required_levels};
 use coreline_config::{BrokerConfig, Endpoint, Listener, ListenerId};
+use coreline_controller::{Controller, ControllerHelpers};
 use coreline_io::TaskGroup;
 use coreline_io::sync::{OneshotReceiver, OneshotSender, oneshot};
+use coreline_node::controller_handle::ControllerHandle;
+use coreline_node::cores::balancing;
+use coreline_node::cores::connection_hand_over::{Arrivals, ConnectionMover};
+use coreline_node::cores::connection_spreading::LoadBoard;
+use coreline_node::cores::connection_steering::SteeringRules;
+use coreline_node::cores::messages::{BrokerMesh, Event, Reply, Request};
+use coreline_node::fatal::ExitReason;
+use coreline_node::metrics::RoutingCounts;
+use coreline_node::net::connection::ConnectionLimits;
+use coreline_node::net::listener::{ListenerOptions, OpenListener};
+use coreline_node::net::request_memory::RequestMemory;
+use coreline_node::peers::Peers;
+use coreline_node::security::outgoing::Outgoing;
+use coreline_node::security::tls::check_node_certificates;
+use coreline_node::{Shard, disks};
 use coreline_shards::{ShardContext, ShardId};
 use error::{command_error, controller_error, data_dir_error, store_error};
 use futures_util::future::LocalBoxFuture;
@@ -118,7 +120,7 @@ async fn open_metadata(ctx: &ShardContext<BrokerMesh>, node: &Node) -> Result<(R
         checked.unwrap_or(Ok(())).map_err(|message| ServerError::new(ExitReason::Configuration, message))?;
     }
     let (security, meters) = (Arc::clone(&node.controller_security), Rc::clone(&observed.controller_listener));
-    let metrics_page = serve_nodes(rt, ctx.shard, config, &controller, (security, meters), node.recorder(rt)).await?;
+    let metrics_page = serve_nodes(rt, &controller, security, meters, node.recorder(rt)).await?;
     observed.endpoint.share_page(&metrics_page);
     Ok((controller, observed))
 }
@@ -344,7 +346,7 @@ async fn run_controller(
 /// Lets the HTTP side log and audit. Until the node has its metadata, that serves only health checks.
 fn connect_http_side(node: &Node) {
     if node.http.is_some() {
-        crate::security::audit::http::connect(node.audit_log());
+        coreline_node::security::audit::http::connect(node.audit_log());
     }
 }
 
@@ -423,8 +425,8 @@ async fn accept(
             futures_util::future::select(std::pin::pin!(serving), std::pin::pin!(ended)).await;
         });
     }
-    let serving = listener::serve(ctx.runtime.clone(), listeners, Rc::clone(&handlers), options, shard.has_left());
-    audit::around(&shard, Box::pin(serving)).await;
+    let serving = Rc::clone(&handlers.dispatcher).serve(listeners, options);
+    audit::around(&shard, serving).await;
     futures_util::future::join_all(handlers.features().all().map(|feature| feature.stop())).await;
     if let Some(mover) = mover.filter(|_| node.steering.is_some()) {
         let RoutingCounts { local, remote, moved_out, moved_in } = mover.counts().get();
@@ -488,7 +490,7 @@ fn gather_report(handlers: Rc<Handlers>) -> GatherReport {
 /// The endpoint for metrics and health checks of a node that runs. Dropping this ends it.
 struct Observed {
     endpoint: Rc<MetricsEndpoint>,
-    controller_listener: Rc<crate::metrics::Meters>,
+    controller_listener: Rc<coreline_node::metrics::Meters>,
     _end: OneshotSender<()>,
 }
 

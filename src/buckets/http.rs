@@ -2,7 +2,7 @@
 
 use crate::permanent_errors::Rejection;
 use coreline_config::tiering::PROXY;
-use coreline_http::{Client, Limits, Proxy, Via, is_plain};
+use coreline_http_client::{Client, Limits, Proxy, Via, is_plain};
 use coreline_security::tls_config::SYSTEM_AUTHORITIES;
 use http_body_util::BodyExt;
 use hyper::{StatusCode, Uri};
@@ -72,8 +72,8 @@ impl Connector {
 }
 
 /// The kind decides whether `object_store` repeats the request.
-fn with_kind(error: coreline_http::HttpError) -> HttpError {
-    use coreline_http::HttpError::{Connect, Interrupted, Invalid, Timeout, TooLarge, Tunnel};
+fn with_kind(error: coreline_http_client::HttpError) -> HttpError {
+    use coreline_http_client::HttpError::{Connect, Interrupted, Invalid, Timeout, TooLarge, Tunnel};
     let kind = match error {
         Invalid(_) => HttpErrorKind::Unknown,
         Connect(_) | Tunnel(_) => HttpErrorKind::Connect,

@@ -3,10 +3,10 @@
 
 use super::kafka::client_config::{ClientConfig, options_of_file};
 use super::kerberos_environment;
-use coreline_broker::security::own_login::OwnLogin;
 use coreline_client::now_ms;
 use coreline_client::users::fill_randomly;
 use coreline_connection::{ConnectOptions, Login, NextToken, Security, Tls};
+use coreline_node::security::own_login::OwnLogin;
 use coreline_security::server_login::Nonce;
 use coreline_security::settings::{ClientSecurity, Find, Store, StoreSource, TlsSettings};
 use coreline_security::tls_config::{SYSTEM_AUTHORITIES, StoreFiles, client_config};

@@ -15,9 +15,9 @@ pub(super) mod zookeeper;
 
 use crate::client_security;
 use cluster_facts::ClusterFacts;
-use coreline_broker::fatal::ExitReason;
 use coreline_client::ClusterAccess;
 use coreline_config::{Explained, Origin, Override, Unused, unused_settings};
+use coreline_node::fatal::ExitReason;
 use load::{Loaded, is_formatted};
 use node_settings::NodeSettings;
 use preview::Preview;

@@ -17,7 +17,9 @@ mod balance;
 mod base64;
 mod bench;
 pub mod bench_suite;
+mod broker;
 mod client_security;
+mod cluster;
 mod command_tree;
 mod config;
 mod consume;
@@ -148,8 +150,8 @@ enum Command {
     /// Check and explain the settings of a node without starting it.
     Config(config::ConfigArgs),
     Status(status::StatusArgs),
-    Cluster(balance::cluster::ClusterArgs),
-    Broker(balance::broker::BrokerArgs),
+    Cluster(cluster::ClusterArgs),
+    Broker(broker::BrokerArgs),
     Disk(disk::DiskArgs),
     Setting(setting::SettingArgs),
     Export(apply::export::ExportArgs),
@@ -289,8 +291,8 @@ fn run(command: Command) -> ExitCode {
         Command::Transaction(args) => terminal::with_clock(None, || transaction::run(&args)),
         Command::DebugBundle(args) => terminal::with_clock(None, || debug_bundle::run(&args)),
         Command::Export(args) => terminal::with_clock(None, || apply::export::run(&args)),
-        Command::Cluster(args) => balance::cluster::run(&args),
-        Command::Broker(args) => balance::broker::run(&args),
+        Command::Cluster(args) => cluster::run(&args),
+        Command::Broker(args) => broker::run(&args),
         Command::Disk(args) => disk::run(&args),
         Command::Setting(args) => setting::run(&args),
         Command::Rack(args) => rack::run(&args),

@@ -2,12 +2,11 @@
 
 use super::client_security::ConfigArgs;
 use crate::refusal::refusal;
-use coreline_admin as admin;
-use coreline_admin::registry::{RegistrySite, SharedRegistry};
-use coreline_admin::server::Server;
 use coreline_client::ClusterAccess;
 use coreline_formats::log::schema_ids::KnownSchemas;
 use coreline_shards::signals;
+use coreline_web::registry::{RegistrySite, SharedRegistry};
+use coreline_web::server::Server;
 use futures_util::future::select;
 use std::io::Write;
 use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
@@ -88,7 +87,7 @@ pub(crate) fn run(args: &RegistryArgs) -> Result<String, String> {
         let _ = stop.send(());
     })
     .map_err(|cause| format!("failed to install signal handlers: {cause}"))?;
-    let runtime = admin::runtime().map_err(|cause| format!("cannot start a thread: {cause}"))?;
+    let runtime = coreline_web::runtime().map_err(|cause| format!("cannot start a thread: {cause}"))?;
     LocalSet::new().block_on(&runtime, async {
         let listener = tokio::net::TcpListener::from_std(listener).map_err(refused)?;
         let mut out = std::io::stdout();

@@ -6,14 +6,14 @@ use super::table::{lines, tabbed};
 use super::terminal::with_clock;
 use super::text_input::{decode, with_line_feeds};
 use crate::dry_run::DryRun;
-use coreline_admin::registry::SharedRegistry;
-use coreline_admin::{self, User};
 use coreline_client::ClusterAccess;
 use coreline_client::in_words::{not_found, printable};
 use coreline_connection::ConnectOptions;
 use coreline_formats::log::schema_ids::KnownSchemas;
 use coreline_registry::rest::{RestMethod, RestRequest};
 use coreline_registry::{Compatibility, Reference, SchemaType};
+use coreline_web::registry::SharedRegistry;
+use coreline_web::{self, User};
 use serde_json::{Value, json};
 use std::io::Read;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -156,7 +156,7 @@ pub(super) struct Registry {
 impl Registry {
     pub(super) fn open(servers: &str, options: ConnectOptions) -> Result<Self, String> {
         let access = ClusterAccess { servers: servers.to_owned(), options };
-        let runtime = coreline_admin::runtime().map_err(|cause| format!("cannot start a thread: {cause}"))?;
+        let runtime = coreline_web::runtime().map_err(|cause| format!("cannot start a thread: {cause}"))?;
         let shared = SharedRegistry::new(access, KnownSchemas::default());
         shared.catch_up()?;
         Ok(Self { runtime, shared })

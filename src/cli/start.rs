@@ -12,11 +12,8 @@ use super::config::zookeeper;
 use super::disk_locality::numa_nodes_of_disks;
 use super::{file_modes, kerberos_environment};
 use crate::table::joined;
-use coreline_admin as admin;
-use coreline_broker::fatal::{ExitReason, end_process};
 use coreline_broker::http_link::{HttpLinkToCores, http_link};
 use coreline_broker::metrics::ProcessUsage;
-use coreline_broker::peers::NameLookups;
 use coreline_broker::server::{Node, Ready, linux};
 use coreline_config::{
     BrokerConfig, CoreChoice, Endpoint, IoChoice, MemoryPlan, PollChoice, ZeroCopyChoice, parse_override,
@@ -26,6 +23,8 @@ use coreline_io::linux::{
     Backend, HostProblem, LinuxOptions, Polling, ZeroCopy, check_directory, expect_growth, give_back_freed_memory,
     keep_freed_memory, raise_open_files,
 };
+use coreline_node::fatal::{ExitReason, end_process};
+use coreline_node::peers::NameLookups;
 use coreline_shards::threads::{ShardsError, ShardsOptions};
 use coreline_shards::{Blocking, CoreSelection, ShutdownHandle, install_panic_hook, signals, standard_error};
 use rustix::process::geteuid;
@@ -296,9 +295,9 @@ const TO_BROKERS_MIN: u64 = 16;
 /// the node. Plans each cached file twice: files may still be in use after they leave the cache.
 fn share_descriptors(config: &mut BrokerConfig, limit: u64, shards: usize) {
     let shards = shards as u64;
-    let of_proxy = if config.has_http_proxy() { admin::PROXY_CONNECTIONS_MAX as u64 } else { 0 };
+    let of_proxy = if config.has_http_proxy() { coreline_web::PROXY_CONNECTIONS_MAX as u64 } else { 0 };
     let of_http = if config.http_listener.is_some() { DESCRIPTORS_OF_HTTP + of_proxy } else { 0 };
-    let of_metrics = if config.metrics_listener.is_some() { admin::METRICS_CONNECTIONS_MAX as u64 } else { 0 };
+    let of_metrics = if config.metrics_listener.is_some() { coreline_web::METRICS_CONNECTIONS_MAX as u64 } else { 0 };
     let free = limit.saturating_sub(DESCRIPTORS_OF_NODE + DESCRIPTORS_OF_SHARD * shards + of_http + of_metrics);
     let of_nodes = match (config.quorum.is_broker, &config.quorum.listener) {
         (true, None) => 0,
@@ -378,7 +377,7 @@ fn serve(
         ..ShardsOptions::default()
     };
     let (link, link_to_cores) = http_link();
-    let http = match admin::start(config, link.clone()) {
+    let http = match coreline_web::start(config, link.clone()) {
         Ok(address) => address,
         Err((reason, message)) => return fail(reason, &message),
     };
@@ -390,7 +389,7 @@ fn serve(
         Ok(store) => store,
         Err(message) => return fail(ExitReason::Configuration, &message),
     };
-    node.metrics_address = admin::start_metrics(config, link);
+    node.metrics_address = coreline_web::start_metrics(config, link);
     if !config.quorum.is_alone() {
         // It may serve only when others run, too: who starts them one after the other must not wait for that.
         service_manager::tell_ready("joining the cluster");

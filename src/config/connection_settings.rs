@@ -1,4 +1,4 @@
-//! Reads the settings about connections, `max.connection…`. `broker/net/max_connections.rs` decides by them.
+//! Reads the settings about connections, `max.connection…`. `node/net/max_connections.rs` decides by them.
 
 use super::BrokerConfig;
 use super::listeners::{Listener, ListenerId};

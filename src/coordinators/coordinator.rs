@@ -1,6 +1,6 @@
 //! Types shared by all coordinators. A coordinator is a state machine over one partition of an internal topic: it takes
 //! the time and an event, and returns [`Effects`]. Its state runs ahead of the log. So the driver
-//! (`broker/coordinator/`) sends a response only when all records made before it are committed: no response may depend
+//! (`node/coordinator/`) sends a response only when all records made before it are committed: no response may depend
 //! on state that a crash could undo. If the log refuses the records, the driver discards the coordinator and loads it
 //! again.
 

@@ -1,8 +1,8 @@
 //! Mirrors, which copy topics from another cluster with the same offsets. Their metadata is in
 //! [`coreline_cluster::controller::mirrors`].
 //!
-//! [`driver`] runs them on a shard, which it reaches through [`host`]. [`handlers`] has their APIs, and [`metrics`] their metrics.
-//! [`topic_restore`] uses the same way of appending to restore a topic from a backup. The other files are decisions without I/O:
+//! [`plug()`] adds them to a shard, and [`driver`] runs them there. `handlers` has their APIs, and `metrics` their metrics.
+//! [`topic_restore`] restores a topic from a backup. Both write through `local_log`. The other files are decisions without I/O:
 //!
 //! | file | job |
 //! | --- | --- |
@@ -38,12 +38,13 @@ mod fetch_size_and_throttle;
 pub mod fuzz;
 mod group_acls;
 mod group_offset_ownership;
-pub mod handlers;
-pub mod host;
+mod handlers;
 mod lag;
+mod local_log;
 mod metrics;
 mod next_offset_and_batches;
 pub mod options;
+mod plug;
 mod promotion;
 pub mod report;
 mod reversal;
@@ -58,6 +59,7 @@ pub mod topic_selection;
 pub mod verify;
 
 pub use access::tls_of_source;
+pub use plug::plug;
 
 /// Joins the first few of some texts, and counts the others.
 pub fn first_few(texts: &[String], separator: &str) -> String {

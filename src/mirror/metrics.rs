@@ -1,17 +1,17 @@
 //! The metrics of mirrors.
 
-use coreline_host::Metrics;
 use coreline_monitoring::metrics::{Family, Page};
+use coreline_node::metrics::Metrics;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// What one shard reports about its mirrored partitions, by the name of the mirror.
 #[derive(Debug, Default)]
-pub struct MirrorReport(pub BTreeMap<String, MirrorTotals>);
+pub(crate) struct MirrorReport(pub BTreeMap<String, MirrorTotals>);
 
 /// The figures of one mirror.
 #[derive(Debug, Default)]
-pub struct MirrorTotals {
+pub(crate) struct MirrorTotals {
     /// By topic: the sum of the lags in offsets, and the largest lag in milliseconds.
     pub lags: BTreeMap<Arc<str>, (u64, u64)>,
     /// The number of partitions in each state.

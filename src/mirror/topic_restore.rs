@@ -6,7 +6,11 @@
 //! The producers of the batches may still be running, and begin at sequence number 0 in the new topic. So plain batches lose their
 //! producer, and each transactional producer gets an abort marker after the last record, which also ends an open transaction.
 
-use crate::host::MirrorHost;
+mod plug;
+
+pub use plug::plug;
+
+use crate::local_log;
 use crate::next_offset_and_batches::{Cursor, Fault, GAP_MAX, LocalEnd};
 use bytes::BytesMut;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
@@ -16,9 +20,10 @@ use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, To
 use coreline_formats::log::batch::{self, CRC_START};
 use coreline_formats::log::synthetic_batches::{Batch, ENDED, end_markers, fillers};
 use coreline_formats::protocol::backup::{RestoreRecordsRequest, RestoreRecordsResponse};
-use coreline_host::ShardCall;
 use coreline_io::TaskGroup;
 use coreline_jobs::{Job, Kind};
+use coreline_node::Shard;
+use coreline_node::cores::messages::ShardCall;
 use coreline_security::acl_binding::Operation;
 use coreline_security::authorizer::Rights;
 use coreline_shards::ShardId;
@@ -37,14 +42,9 @@ const COMMIT_POLL: Duration = Duration::from_millis(2);
 /// The producer's id and epoch and the base sequence, in the header of a batch.
 const PRODUCER_FIELDS: Range<usize> = 43..57;
 
-/// Returns why clients cannot use a topic.
-pub fn incomplete_message(topic: &str) -> String {
-    format!("Topic {topic} is not completely restored. Wait for `coreline restore --topic`, or run it again.")
-}
-
 /// A request, for the shard that has its partition.
 #[derive(Debug)]
-pub struct Fill(RestoreRecordsRequest);
+struct Fill(RestoreRecordsRequest);
 
 impl ShardCall for Fill {
     /// Whether it was applied, and the log end offset.
@@ -56,13 +56,13 @@ impl ShardCall for Fill {
 }
 
 /// The restores of topics on one shard. Lives as long as the shard.
-pub struct TopicRestores<H: MirrorHost> {
-    host: Rc<H>,
+struct TopicRestores {
+    shard: Rc<Shard>,
     /// The marked topics whose partition 0 this shard leads. The command calls that partition while it runs.
     jobs: RefCell<BTreeMap<TopicId, Job>>,
 }
 
-impl<H: MirrorHost> std::fmt::Debug for TopicRestores<H> {
+impl std::fmt::Debug for TopicRestores {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_set().entries(self.jobs.borrow().keys()).finish()
     }
@@ -116,41 +116,41 @@ fn prepare(records: &[u8], end: i64, epoch: LeaderEpoch) -> Result<Vec<Batch>, C
     Ok(accepted.batches.into_iter().map(without_producer).collect())
 }
 
-impl<H: MirrorHost> TopicRestores<H> {
+impl TopicRestores {
     /// Creates the state of a shard.
-    pub fn new(host: Rc<H>) -> Rc<Self> {
-        Rc::new(Self { host, jobs: RefCell::default() })
+    fn new(shard: Rc<Shard>) -> Rc<Self> {
+        Rc::new(Self { shard, jobs: RefCell::default() })
     }
 
     /// Begins to report the restores that nobody continues.
-    pub fn begin_serving(self: Rc<Self>) {
-        let host = Rc::clone(&self.host);
-        drop(host.runtime().spawn(TaskGroup::Background, "restores of topics", async move {
-            select(pin!(self.follow_images()), pin!(self.host.shutdown().requested())).await;
+    fn begin_serving(self: Rc<Self>) {
+        let shard = Rc::clone(&self.shard);
+        drop(shard.runtime.spawn(TaskGroup::Background, "restores of topics", async move {
+            select(pin!(self.follow_images()), pin!(self.shard.shutdown.requested())).await;
         }));
     }
 
     async fn follow_images(&self) {
         let mut old = Arc::new(ClusterImage::default());
         loop {
-            let new = self.host.image();
+            let new = self.shard.image();
             if new.features != old.features {
                 old = Arc::default();
             }
             for (before, after) in new.changed_topics(&old) {
                 let known = before.and_then(|before| self.jobs.borrow_mut().remove(&before.id));
                 let is_here = |topic: &&TopicImage| {
-                    is_restoring(topic) && self.owner(topic, 0).is_ok_and(|(shard, _)| shard == self.host.id())
+                    is_restoring(topic) && self.owner(topic, 0).is_ok_and(|(shard, _)| shard == self.shard.id)
                 };
                 if let Some(topic) = after.filter(is_here).filter(|topic| !topic.is_trashed()) {
-                    let job = known.unwrap_or_else(|| self.host.jobs().track(Kind::Backup, &*topic.name));
+                    let job = known.unwrap_or_else(|| self.shard.jobs.track(Kind::Backup, &*topic.name));
                     note_wait(&job);
                     self.jobs.borrow_mut().insert(topic.id, job);
                 }
             }
             old = new;
-            if self.host.look(|image| image.index) == old.index {
-                self.host.image_changed().await;
+            if self.shard.controller.look(|image| image.index) == old.index {
+                self.shard.controller.changed().await;
             }
         }
     }
@@ -159,17 +159,16 @@ impl<H: MirrorHost> TopicRestores<H> {
     fn owner(&self, topic: &TopicImage, index: i32) -> Result<(ShardId, LeaderEpoch), CommandError> {
         let missing =
             || CommandError::new(ErrorCode::UnknownTopicOrPartition, format!("There is no partition {index}."));
-        let (partition, node) = (topic.partition(index).ok_or_else(missing)?, self.host.node_id());
-        let cores = u16::try_from(self.host.shards()).expect("shards are counted in 16 bits");
+        let (partition, node) = (topic.partition(index).ok_or_else(missing)?, self.shard.node_id());
         if partition.leader != node {
             return Err(moved());
         }
-        Ok((ShardId(partition.core_on(node, cores)), partition.leader_epoch))
+        Ok((self.shard.core_of(partition), partition.leader_epoch))
     }
 
     /// As [`Self::owner`], for a topic that is being restored.
     fn locate(&self, id: PartitionId) -> Result<(ShardId, LeaderEpoch), CommandError> {
-        let image = self.host.image();
+        let image = self.shard.image();
         let unknown = || CommandError::new(ErrorCode::UnknownTopicId, "The topic does not exist.");
         let topic = image.topic_by_id(id.topic).filter(|topic| !topic.is_trashed()).ok_or_else(unknown)?;
         if !is_restoring(topic) || image.mirrors.read_only(topic.id).is_some() {
@@ -179,19 +178,19 @@ impl<H: MirrorHost> TopicRestores<H> {
     }
 
     fn check_leads(&self, id: PartitionId, epoch: LeaderEpoch) -> Result<(), CommandError> {
-        if self.locate(id)? == (self.host.id(), epoch) && !self.host.is_moving(id) { Ok(()) } else { Err(moved()) }
+        if self.locate(id)? == (self.shard.id, epoch) && !self.shard.gate.is_closed(id) { Ok(()) } else { Err(moved()) }
     }
 
     /// Handles the request of a client.
-    pub async fn respond(&self, rights: &Rights, request: RestoreRecordsRequest) -> RestoreRecordsResponse {
+    async fn respond(&self, rights: &Rights, request: RestoreRecordsRequest) -> RestoreRecordsResponse {
         let filled = async {
             rights.check_cluster(Operation::Alter)?;
             if request.topic.is_nil() {
                 return Ok((false, -1));
             }
             match self.locate(partition_of(&request))?.0 {
-                shard if shard == self.host.id() => Box::pin(self.fill(Fill(request))).await,
-                shard => self.host.call_shard(shard, Fill(request)).await.unwrap_or_else(|| Err(moved())),
+                shard if shard == self.shard.id => Box::pin(self.fill(Fill(request))).await,
+                shard => self.shard.call_feature(shard, Fill(request)).await.unwrap_or_else(|| Err(moved())),
             }
         };
         match filled.await {
@@ -209,14 +208,14 @@ impl<H: MirrorHost> TopicRestores<H> {
     ///
     /// # Errors
     /// It is invalid, or the partition has moved. It may have been applied.
-    pub async fn fill(&self, Fill(request): Fill) -> Result<(bool, i64), CommandError> {
+    async fn fill(&self, Fill(request): Fill) -> Result<(bool, i64), CommandError> {
         let id = partition_of(&request);
         let (_, epoch) = self.locate(id)?;
         if let Some(job) = self.jobs.borrow().get(&id.topic) {
             job.advanced();
             note_wait(job);
         }
-        let mut end = self.host.load_end_offsets(id).await.map_err(failed)?.log_end.0;
+        let mut end = self.shard.store.log(id).load_end_offsets().await.map_err(failed)?.log_end.0;
         let (is_applied, is_last) = (request.after == end, request.log_end >= 0);
         if is_applied {
             let batches = if is_last {
@@ -227,13 +226,18 @@ impl<H: MirrorHost> TopicRestores<H> {
             self.check_leads(id, epoch)?;
             if let Some((last, _)) = batches.last() {
                 let after = Offset(std::mem::replace(&mut end, last.next_offset().0));
-                let appended = self.host.append(id, MirroredBatches { after, batches }, self.host.runtime().wall_ms());
+                let appended = local_log::append(
+                    &self.shard,
+                    id,
+                    MirroredBatches { after, batches },
+                    self.shard.runtime.wall_ms(),
+                );
                 appended.await.map_err(|error| CommandError::new(error.code, error.message))?;
             }
         }
         self.await_commit(id, epoch, end).await?;
         if is_applied && is_last && request.log_start > 0 {
-            self.host.delete_records(id, Offset(request.log_start)).await.map_err(failed)?;
+            local_log::delete_records(&self.shard, id, Offset(request.log_start)).await.map_err(failed)?;
         }
         Ok((is_applied, end))
     }
@@ -248,22 +252,22 @@ impl<H: MirrorHost> TopicRestores<H> {
         if !request.records.is_empty() || log_start > log_end || log_end - after > GAP_MAX {
             return Err(invalid(format!("A log that ends at {after} cannot be completed as {log_start}..{log_end}.")));
         }
-        let producers = self.host.producers(partition_of(request)).await.map_err(failed)?;
+        let producers = self.shard.store.log(partition_of(request)).producers().await.map_err(failed)?;
         let live = Vec::from_iter(producers.iter().filter(|p| p.producer_epoch != ENDED).map(|p| p.producer_id));
-        let markers = end_markers(&live, after.max(log_end), epoch, self.host.runtime().wall_ms());
+        let markers = end_markers(&live, after.max(log_end), epoch, self.shard.runtime.wall_ms());
         Ok(fillers(after..log_end, epoch).chain(markers).collect())
     }
 
     async fn await_commit(&self, id: PartitionId, epoch: LeaderEpoch, end: i64) -> Result<(), CommandError> {
-        let runtime = self.host.runtime();
+        let runtime = &self.shard.runtime;
         let until = runtime.now().plus(COMMITTED_WITHIN);
         loop {
-            let ends = self.host.load_end_offsets(id).await.map_err(failed)?;
+            let ends = self.shard.store.log(id).load_end_offsets().await.map_err(failed)?;
             self.check_leads(id, epoch)?;
             if ends.high_watermark.0 >= end {
                 return Ok(());
             }
-            if runtime.now() >= until || self.host.shutdown().is_requested() {
+            if runtime.now() >= until || self.shard.shutdown.is_requested() {
                 let message = "The records are not on enough replicas. See `coreline status`.";
                 return Err(CommandError::new(ErrorCode::NotEnoughReplicasAfterAppend, message));
             }

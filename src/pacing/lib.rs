@@ -2,5 +2,6 @@
 
 pub mod backoff;
 pub mod fair_share;
+pub mod move_rate;
 pub mod rate_limiter;
 pub mod read_window;

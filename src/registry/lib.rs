@@ -22,7 +22,7 @@
 //! | `wire` | how a record's key or value names its schema |
 //! | `formats` | Avro, JSON Schema and Protobuf: what is valid, and which schemas can read each other's records |
 //!
-//! `src/admin/registry` reads and writes the topic, and serves the interface.
+//! `src/web/registry` reads and writes the topic, and serves the interface.
 
 pub mod access;
 mod contract;

@@ -2,8 +2,8 @@
 
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::checked_lines::checksum;
-use coreline_host::Host;
 use coreline_io::sync::Semaphore;
+use coreline_node::Shard;
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -53,8 +53,8 @@ impl Checkpoint {
         Self { progress: RefCell::default(), writer: Semaphore::new(1) }
     }
 
-    pub(crate) async fn load(&self, host: &impl Host) -> Progress {
-        let contents = host.runtime().read_file(&host.config().data_dir.join(FILE)).await.unwrap_or_default();
+    pub(crate) async fn load(&self, shard: &Shard) -> Progress {
+        let contents = shard.runtime.read_file(&shard.config.data_dir.join(FILE)).await.unwrap_or_default();
         self.progress.replace(Progress::decode(&contents).unwrap_or_default());
         self.get()
     }
@@ -64,13 +64,13 @@ impl Checkpoint {
     }
 
     /// Applies a change, and writes the file if it returns true.
-    pub(crate) async fn update(&self, host: &impl Host, change: impl FnOnce(&mut Progress) -> bool) {
+    pub(crate) async fn update(&self, shard: &Shard, change: impl FnOnce(&mut Progress) -> bool) {
         let _alone = self.writer.acquire(1).await;
         if !change(&mut self.progress.borrow_mut()) {
             return;
         }
         let contents = self.get().encode().into_bytes();
-        if let Err(error) = host.runtime().write_file_atomic(&host.config().data_dir.join(FILE), &contents).await {
+        if let Err(error) = shard.runtime.write_file_atomic(&shard.config.data_dir.join(FILE), &contents).await {
             tracing::warn!(%error, "failed to save the progress of the scrubber; a restart will repeat a part of its pass");
         }
     }

@@ -1,12 +1,13 @@
 //! Verifies one replica, and remembers those that are not whole. Each of them is a stuck job.
 
-use crate::ScrubHost;
 use crate::checkpoint::Checkpoint;
+use crate::replicas::{is_offline, verify};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
 use coreline_io::Monotonic;
 use coreline_io::sync::Notify;
 use coreline_jobs::{Job, Kind};
+use coreline_node::Shard;
 use coreline_store::{Verified, VerifyFrom};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -30,17 +31,17 @@ pub(crate) struct Finding {
     pub(crate) rests_until: Cell<Monotonic>,
 }
 
-pub(crate) struct Findings<H> {
-    pub(crate) host: Rc<H>,
+pub(crate) struct Findings {
+    pub(crate) shard: Rc<Shard>,
     pub(crate) checkpoint: Checkpoint,
     pub(crate) bytes: Cell<u64>,
     pub(crate) added: Notify,
     found: RefCell<BTreeMap<PartitionId, Rc<Finding>>>,
 }
 
-impl<H: ScrubHost> Findings<H> {
-    pub(crate) fn new(host: Rc<H>, checkpoint: Checkpoint) -> Self {
-        Self { host, checkpoint, bytes: Cell::new(0), added: Notify::default(), found: RefCell::default() }
+impl Findings {
+    pub(crate) fn new(shard: Rc<Shard>, checkpoint: Checkpoint) -> Self {
+        Self { shard, checkpoint, bytes: Cell::new(0), added: Notify::default(), found: RefCell::default() }
     }
 
     pub(crate) fn ids(&self) -> Vec<PartitionId> {
@@ -53,11 +54,11 @@ impl<H: ScrubHost> Findings<H> {
 
     /// Returns the replicas of this broker: of one topic, or of all if `name` is empty.
     pub(crate) async fn replicas(&self, name: &str) -> Vec<PartitionId> {
-        let (image, mut ids) = (self.host.image(), Vec::new());
+        let (image, mut ids) = (self.shard.image(), Vec::new());
         for topic in image.topics().filter(|topic| name.is_empty() || *topic.name == *name) {
-            let here = topic.partitions.iter().enumerate().filter(|(_, found)| found.is_on(self.host.node_id()));
+            let here = topic.partitions.iter().enumerate().filter(|(_, found)| found.is_on(self.shard.node_id()));
             ids.extend(here.map(|(index, _)| topic.partition_id(index)));
-            self.host.runtime().yield_if_due().await;
+            self.shard.runtime.yield_if_due().await;
         }
         ids
     }
@@ -65,14 +66,18 @@ impl<H: ScrubHost> Findings<H> {
     /// Verifies one piece. A replica that has left this broker looks empty.
     pub(crate) async fn piece(&self, id: PartitionId, from: VerifyFrom) -> Result<Verified, String> {
         let mut attempts = 0;
-        while self.host.look(|image| image.partition(id).is_some_and(|found| found.is_on(self.host.node_id()))) {
+        while self
+            .shard
+            .controller
+            .look(|image| image.partition(id).is_some_and(|found| found.is_on(self.shard.node_id())))
+        {
             attempts += 1;
-            match self.host.verify(id, from).await {
+            match verify(&self.shard, id, from).await {
                 Ok(piece) => return Ok(piece),
                 Err(error) if error.code == ErrorCode::KafkaStorageError || attempts == ATTEMPTS => {
                     return Err(error.message);
                 }
-                Err(_) => self.host.runtime().sleep(RETRY).await,
+                Err(_) => self.shard.runtime.sleep(RETRY).await,
             }
         }
         Ok(Verified::default())
@@ -92,7 +97,7 @@ impl<H: ScrubHost> Findings<H> {
                 return Ok(false);
             }
             (from, end) = (piece.next, end.min(piece.end));
-            self.host.runtime().yield_if_due().await;
+            self.shard.runtime.yield_if_due().await;
         }
         Ok(true)
     }
@@ -108,11 +113,11 @@ impl<H: ScrubHost> Findings<H> {
             true
         };
         let failure = self.walk((id, 0), note).await.err().map(|why| format!("it cannot be verified: {why}"));
-        if self.host.is_offline(id) {
+        if is_offline(&self.shard, id) {
             // Nothing is known of its records, and the disk is reported by itself.
             return;
         }
-        let (partition, is_corrupt) = (self.host.image().partition_name(id), first.is_some());
+        let (partition, is_corrupt) = (self.shard.image().partition_name(id), first.is_some());
         let before = self.get(id);
         match is_corrupt.then(|| in_words(&ranges)).or(failure) {
             None if self.found.borrow_mut().remove(&id).is_some() => {
@@ -122,7 +127,7 @@ impl<H: ScrubHost> Findings<H> {
             Some(message) if before.is_some_and(|known| (&known.message, &known.first) == (&message, &first)) => {}
             Some(message) => {
                 tracing::error!(partition, "the scrubber has found a replica that is not whole: {message}");
-                let job = self.host.jobs().track(Kind::Scrub, partition);
+                let job = self.shard.jobs.track(Kind::Scrub, partition);
                 job.blocked(&message, Kind::Scrub.next_step());
                 self.found
                     .borrow_mut()
@@ -130,9 +135,9 @@ impl<H: ScrubHost> Findings<H> {
                 self.added.notify_all();
             }
         }
-        let (host, is_whole) = (&*self.host, self.get(id).is_none());
+        let (shard, is_whole) = (&self.shard, self.get(id).is_none());
         self.checkpoint
-            .update(host, |saved| is_corrupt && saved.suspects.insert(id) || is_whole && saved.suspects.remove(&id))
+            .update(shard, |saved| is_corrupt && saved.suspects.insert(id) || is_whole && saved.suspects.remove(&id))
             .await;
     }
 }

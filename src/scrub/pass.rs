@@ -1,8 +1,8 @@
 //! A pass begins every `coreline.scrub.interval.ms`, and is paced to take half of that. The other half is for downtime and busy disks.
 
-use crate::ScrubHost;
 use crate::checkpoint::Progress;
 use crate::findings::Findings;
+use crate::replicas::local_bytes;
 use coreline_formats::ids::PartitionId;
 use coreline_jobs::{Job, Kind};
 use coreline_store::Verified;
@@ -18,16 +18,16 @@ const BYTES_PER_SECOND_MIN: f64 = 1e6;
 const REPLICA_BYTES: u64 = 64 << 10;
 
 /// Returns at once if the scrubber is off.
-pub(crate) async fn run<H: ScrubHost>(findings: &Findings<H>) {
-    let (host, checkpoint) = (&*findings.host, &findings.checkpoint);
-    let (runtime, interval) = (host.runtime(), Duration::from_millis(host.config().integer(INTERVAL).unsigned_abs()));
+pub(crate) async fn run(findings: &Findings) {
+    let (shard, checkpoint) = (&findings.shard, &findings.checkpoint);
+    let (runtime, interval) = (&shard.runtime, Duration::from_millis(shard.config.integer(INTERVAL).unsigned_abs()));
     if interval.is_zero() {
         return;
     }
     runtime
         .sleep((interval / 4).min(if checkpoint.get().began_ms.is_some() { RESUMES_AFTER } else { FIRST_AFTER }))
         .await;
-    let job = host.jobs().track(Kind::Scrub, "").with_patience(interval.max(FIRST_AFTER));
+    let job = shard.jobs.track(Kind::Scrub, "").with_patience(interval.max(FIRST_AFTER));
     loop {
         let Progress { began_ms, next, .. } = checkpoint.get();
         // After the clock was set back, it is unknown.
@@ -45,13 +45,13 @@ pub(crate) async fn run<H: ScrubHost>(findings: &Findings<H>) {
 }
 
 /// Verifies the replicas from `next` on, in about this `time`.
-async fn verify_all<H: ScrubHost>(
-    findings: &Findings<H>,
+async fn verify_all(
+    findings: &Findings,
     job: &Job,
     (began_ms, next): (Option<i64>, Option<(PartitionId, i64)>),
     time: Duration,
 ) {
-    let (host, runtime) = (&*findings.host, findings.host.runtime());
+    let (shard, runtime) = (&findings.shard, &findings.shard.runtime);
     job.waits_for(
         format_args!("a pass takes longer than {INTERVAL}"),
         "check the load of the disks, or raise that setting",
@@ -61,11 +61,11 @@ async fn verify_all<H: ScrubHost>(
     ids.sort_unstable();
     let mut total = 0;
     for id in &ids {
-        total += REPLICA_BYTES + host.local_bytes(*id).await;
+        total += REPLICA_BYTES + local_bytes(shard, *id).await;
     }
     let rate = (total as f64 / time.as_secs_f64()).max(BYTES_PER_SECOND_MIN);
     let save = |next| {
-        findings.checkpoint.update(host, move |saved| {
+        findings.checkpoint.update(shard, move |saved| {
             (saved.began_ms, saved.next) = (began_ms, next);
             true
         })

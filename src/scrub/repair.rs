@@ -9,10 +9,11 @@
 //! 1        1 2 3     none
 //! ```
 
-use crate::ScrubHost;
 use crate::findings::{Finding, Findings};
+use crate::replicas::report_corruption;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::protocol::scrub::{ScrubRequest, VERSION};
+use coreline_node::Shard;
 use futures_util::future::try_join_all;
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ const ATTEMPT_AGAIN: Duration = Duration::from_secs(6 * 3600);
 const REPLACING: &str = "it is fetched again from a verified replica. If this message stays, check that min.insync.replicas can spare it, \
     that the disk has room for a second copy, and whether the disk is failing";
 
-pub(crate) async fn run<H: ScrubHost>(findings: &Findings<H>) {
+pub(crate) async fn run(findings: &Findings) {
     loop {
         if findings.ids().is_empty() {
             findings.added.notified().await;
@@ -33,15 +34,16 @@ pub(crate) async fn run<H: ScrubHost>(findings: &Findings<H>) {
             let Some(finding) = findings.get(id) else { continue };
             follow_up(findings, id, &finding).await;
         }
-        findings.host.runtime().sleep(ROUND).await;
+        findings.shard.runtime.sleep(ROUND).await;
     }
 }
 
-async fn follow_up<H: ScrubHost>(findings: &Findings<H>, id: PartitionId, finding: &Finding) {
-    let (host, me) = (&*findings.host, findings.host.node_id());
+async fn follow_up(findings: &Findings, id: PartitionId, finding: &Finding) {
+    let (shard, me) = (&findings.shard, findings.shard.node_id());
     let Some((from, offsets)) = &finding.first else { return findings.check(id).await };
     // A new copy is verified once it is complete.
-    if host
+    if shard
+        .controller
         .look(|image| image.partition(id).is_some_and(|partition| partition.is_on(me) && !partition.isr.contains(&me)))
     {
         return;
@@ -49,38 +51,34 @@ async fn follow_up<H: ScrubHost>(findings: &Findings<H>, id: PartitionId, findin
     if findings.piece(id, *from).await.map(|piece| piece.corrupt) != Ok(Some(offsets.clone())) {
         return findings.check(id).await;
     }
-    if host.runtime().now() < finding.rests_until.get() {
+    if shard.runtime.now() < finding.rests_until.get() {
         return;
     }
     // What the others know already may decide, without any read.
     for verifies in [false, true] {
-        if let Err(next_step) = may_replace(host, id, verifies).await {
+        if let Err(next_step) = may_replace(shard, id, verifies).await {
             return finding.job.blocked(&finding.message, next_step);
         }
     }
-    host.report_corruption(id, offsets.start).await;
+    report_corruption(shard, id, offsets.start).await;
     finding.job.blocked(&finding.message, REPLACING);
-    finding.rests_until.set(host.runtime().now().plus(ATTEMPT_AGAIN));
+    finding.rests_until.set(shard.runtime.now().plus(ATTEMPT_AGAIN));
 }
 
 /// Fails with the next step unless it is this replica's turn.
-async fn may_replace(host: &impl ScrubHost, id: PartitionId, verifies: bool) -> Result<(), String> {
-    let (image, me) = (host.image(), host.node_id());
+async fn may_replace(shard: &Shard, id: PartitionId, verifies: bool) -> Result<(), String> {
+    let (image, me) = (shard.image(), shard.node_id());
     let found = image.topic_by_id(id.topic).zip(image.partition(id).filter(|partition| partition.all_in_sync()));
     let (topic, partition) = found.ok_or("it is fetched again once all replicas are in sync")?;
     let request = ScrubRequest::new(&topic.name, id.index.0, verifies);
     let others = partition.replicas.iter().filter(|other| **other != me);
-    decide(me, partition.leader, &try_join_all(others.map(|other| is_whole(host, *other, request.clone()))).await?)
+    decide(me, partition.leader, &try_join_all(others.map(|other| is_whole(shard, *other, request.clone()))).await?)
 }
 
-async fn is_whole(
-    host: &impl ScrubHost,
-    broker: BrokerId,
-    mut request: ScrubRequest,
-) -> Result<(BrokerId, bool), String> {
+async fn is_whole(shard: &Shard, broker: BrokerId, mut request: ScrubRequest) -> Result<(BrokerId, bool), String> {
     let (waits, mut epoch) = (request.begin, None);
     loop {
-        let response = host.call_broker(broker, VERSION, &request, TIMEOUT).await.ok();
+        let response = shard.call_broker(broker, VERSION, &request, TIMEOUT).await.ok();
         let response =
             response.filter(|told| told.replicas == 1 && *epoch.get_or_insert(told.broker_epoch) == told.broker_epoch);
         let response = response.ok_or_else(|| {
@@ -90,7 +88,7 @@ async fn is_whole(
             return Ok((broker, response.findings.is_empty()));
         }
         request.begin = false;
-        host.runtime().sleep(POLL).await;
+        shard.runtime.sleep(POLL).await;
     }
 }
 

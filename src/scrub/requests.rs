@@ -1,7 +1,7 @@
 //! Verifies replicas on request, one after the other.
 
-use crate::ScrubHost;
 use crate::findings::Findings;
+use crate::replicas::is_offline;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::scrub::{ScrubRequest, ScrubResponse};
@@ -27,7 +27,7 @@ impl Requests {
         self.added.notify_all();
     }
 
-    pub(crate) async fn serve<H: ScrubHost>(&self, findings: &Findings<H>) {
+    pub(crate) async fn serve(&self, findings: &Findings) {
         loop {
             self.current.set(self.waiting.borrow_mut().pop_first());
             match self.current.get() {
@@ -37,9 +37,9 @@ impl Requests {
         }
     }
 
-    pub(crate) async fn respond<H: ScrubHost>(&self, findings: &Findings<H>, request: &ScrubRequest) -> ScrubResponse {
-        let (image, mut response) = (findings.host.image(), ScrubResponse::default());
-        response.broker_epoch = image.last_epoch_of(findings.host.node_id()).unwrap_or(-1);
+    pub(crate) async fn respond(&self, findings: &Findings, request: &ScrubRequest) -> ScrubResponse {
+        let (image, mut response) = (findings.shard.image(), ScrubResponse::default());
+        response.broker_epoch = image.last_epoch_of(findings.shard.node_id()).unwrap_or(-1);
         let has_partition = |topic: usize| usize::try_from(request.partition).ok().is_none_or(|index| index < topic);
         if !request.topic.is_empty()
             && !image.topic_or_trashed(&request.topic).is_some_and(|topic| has_partition(topic.partitions.len()))
@@ -53,7 +53,8 @@ impl Requests {
             }
             response.replicas += 1;
             response.pending += i64::from(self.current.get() == Some(id) || self.waiting.borrow().contains(&id));
-            let offline = findings.host.is_offline(id).then(|| "it cannot be verified: its disk is offline".to_owned());
+            let offline =
+                is_offline(&findings.shard, id).then(|| "it cannot be verified: its disk is offline".to_owned());
             let found = offline.or_else(|| Some(findings.get(id)?.message.clone()));
             if let Some((found, topic)) = found.zip(image.topic_by_id(id.topic))
                 && response.findings.len() < FINDINGS_MAX
@@ -61,7 +62,7 @@ impl Requests {
                 let message = &found[..found.floor_char_boundary(MESSAGE_BYTES_MAX)];
                 response.findings.push(((topic.name.to_string(), id.index.0), message.to_owned()));
             }
-            findings.host.runtime().yield_if_due().await;
+            findings.shard.runtime.yield_if_due().await;
         }
         response
     }

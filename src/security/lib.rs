@@ -1,4 +1,4 @@
-//! Who may do what: the decisions behind TLS, SASL, ACLs and quotas, without I/O. `broker/security` connects them to
+//! Who may do what: the decisions behind TLS, SASL, ACLs and quotas, without I/O. `node/security` connects them to
 //! sockets, files and clocks.
 //!
 //! | file | job |

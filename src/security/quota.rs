@@ -1,4 +1,4 @@
-//! Quotas, and whom they are for. What clients have used is counted by `broker/security`.
+//! Quotas, and whom they are for. What clients have used is counted by `node/security`.
 //!
 //! A client may have quotas by its user and by its client id. As in Kafka, the first of these rows that has a quota for
 //! the key counts:

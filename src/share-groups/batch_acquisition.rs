@@ -10,11 +10,11 @@ use std::sync::Arc;
 
 /// Whole batches in pieces, as the log returns them: a piece may hold several batches, and a batch may span several pieces.
 #[derive(Debug)]
-pub struct Batches(VecDeque<Bytes>);
+pub(crate) struct Batches(VecDeque<Bytes>);
 
 impl Batches {
     /// Begins with the first batch of `pieces`.
-    pub fn new(pieces: Vec<Bytes>) -> Self {
+    pub(crate) fn new(pieces: Vec<Bytes>) -> Self {
         Self(pieces.into())
     }
 
@@ -22,7 +22,7 @@ impl Batches {
     ///
     /// # Errors
     /// The bytes are no batch.
-    pub fn peek(&self) -> Result<Option<RecordBatchHeader>, BatchError> {
+    pub(crate) fn peek(&self) -> Result<Option<RecordBatchHeader>, BatchError> {
         let (mut header, mut len) = ([0; HEADER_LEN], 0);
         for piece in &self.0 {
             let part = piece.len().min(HEADER_LEN - len);
@@ -36,7 +36,7 @@ impl Batches {
     }
 
     /// Removes the next `bytes`, and passes their pieces to `each`.
-    pub fn take(&mut self, mut bytes: usize, mut each: impl FnMut(Bytes)) {
+    pub(crate) fn take(&mut self, mut bytes: usize, mut each: impl FnMut(Bytes)) {
         while let Some(piece) = self.0.front_mut().filter(|_| bytes > 0) {
             let part = piece.split_to(piece.len().min(bytes));
             if piece.is_empty() {
@@ -50,7 +50,7 @@ impl Batches {
 
 /// What one fetch has acquired in one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Delivery {
+pub(crate) struct Delivery {
     /// The batches that hold the records.
     pub records: Vec<Bytes>,
     /// The size of these batches.
@@ -61,7 +61,7 @@ pub struct Delivery {
 
 /// The result of a read of the log.
 #[derive(Debug)]
-pub struct Read {
+pub(crate) struct Read {
     /// The offset that was asked for.
     pub from: i64,
     /// The batches.
@@ -72,7 +72,7 @@ pub struct Read {
 
 /// How far [`Delivery::add`] has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Added {
+pub(crate) struct Added {
     /// The offset behind the last batch that was looked at.
     pub next: i64,
     /// True if offsets without a record to deliver were finished.
@@ -85,7 +85,7 @@ impl Delivery {
     ///
     /// # Errors
     /// The bytes are no batches. What was acquired before stays in the delivery.
-    pub fn add(
+    pub(crate) fn add(
         &mut self,
         partition: &mut SharePartition,
         (now_ms, member): (i64, &Arc<str>),
@@ -136,7 +136,7 @@ impl Delivery {
     }
 
     /// Returns the number of acquired records.
-    pub fn count(&self) -> i64 {
+    pub(crate) fn count(&self) -> i64 {
         self.acquired.iter().map(|range| range.last - range.first + 1).sum()
     }
 }

@@ -1,8 +1,8 @@
 //! The metrics of share groups.
 
 use crate::record_delivery_state::Outcomes;
-use coreline_host::Metrics;
 use coreline_monitoring::metrics::{Family, Page};
+use coreline_node::metrics::Metrics;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;

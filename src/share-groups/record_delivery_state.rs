@@ -76,7 +76,7 @@ struct Range {
 
 /// How much one fetch may still acquire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Allowance {
+pub(crate) struct Allowance {
     /// The number of records that the consumer wants. It becomes 0 or less when the fetch has enough.
     pub records: i64,
     /// True for `record_limit` (KIP-1206). Otherwise the rest of a batch is acquired, too.
@@ -116,7 +116,7 @@ impl std::ops::AddAssign for Outcomes {
 /// The delivery state of one partition for one share group. It lives on the core that owns the partition, on its leader.
 /// Times are monotonic milliseconds.
 #[derive(Clone, Debug)]
-pub struct SharePartition {
+pub(crate) struct SharePartition {
     /// The group's settings. Changes apply to later acquisitions and acknowledgements.
     pub settings: Arc<ShareSettings>,
     /// True while the group may have a dead-letter topic that `settings` lack. Records that are given up become dead then.
@@ -144,7 +144,7 @@ pub struct SharePartition {
 impl SharePartition {
     /// Continues from a stored state. Offsets from `common_end` on are forgotten: the log was truncated, or the start offset
     /// was set beyond its end, and other records have these offsets or will get them.
-    pub fn restore(snapshot: &Snapshot, common_end: i64, settings: Arc<ShareSettings>) -> Self {
+    pub(crate) fn restore(snapshot: &Snapshot, common_end: i64, settings: Arc<ShareSettings>) -> Self {
         let end = snapshot.end.min(common_end);
         let mut partition = Self {
             settings,
@@ -187,7 +187,7 @@ impl SharePartition {
     }
 
     /// Returns the state to store. As in Kafka, a delivery that a failover interrupts is not counted.
-    pub fn snapshot(&self) -> Snapshot {
+    pub(crate) fn snapshot(&self) -> Snapshot {
         self.assert_invariants();
         let mut unfinished: Vec<Unfinished> = Vec::new();
         for (&first, range) in &self.ranges {
@@ -206,37 +206,38 @@ impl SharePartition {
     }
 
     /// Returns the share-partition start offset: all records before it are finished.
-    pub fn start(&self) -> i64 {
+    pub(crate) fn start(&self) -> i64 {
         self.ranges.first_key_value().map_or(self.end, |(first, _)| *first)
     }
 
     /// Returns the offset from which no record was delivered.
-    pub const fn end(&self) -> i64 {
+    pub(crate) const fn end(&self) -> i64 {
         self.end
     }
 
     /// Returns the leader epochs of the records that were delivered.
-    pub const fn lineage(&self) -> &Lineage {
+    pub(crate) const fn lineage(&self) -> &Lineage {
         &self.lineage
     }
 
     /// Returns the number of ranges in memory, which is at most that of the unfinished records.
-    pub fn ranges(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn ranges(&self) -> usize {
         self.ranges.len()
     }
 
     /// Returns the number of records that were delivered and are not finished.
-    pub const fn unfinished(&self) -> i64 {
+    pub(crate) const fn unfinished(&self) -> i64 {
         self.unfinished
     }
 
     /// Returns the number of records that wait for the dead-letter topic.
-    pub const fn dead(&self) -> i64 {
+    pub(crate) const fn dead(&self) -> i64 {
         self.dead
     }
 
     /// Returns the number of offsets before `log_end` that are not finished.
-    pub fn lag(&self, log_end: i64) -> i64 {
+    pub(crate) fn lag(&self, log_end: i64) -> i64 {
         self.unfinished + (log_end - self.end).max(0)
     }
 
@@ -251,7 +252,7 @@ impl SharePartition {
     ///
     /// A short backlog is divided equally, and so are the free locks among slow consumers. Fast consumers return their
     /// locks at once, so dividing them would only multiply the requests: 200 consumers would get 10 records each.
-    pub fn fair_share(&self, readable_end: i64, rivals: usize) -> i64 {
+    pub(crate) fn fair_share(&self, readable_end: i64, rivals: usize) -> i64 {
         let part = |records: i64| (records as u64).div_ceil(rivals as u64 + 1).max(1) as i64;
         let portion = (self.pace.records * PORTION_MS / self.pace.held_ms.max(1.0)) as i64;
         let backlog = self.available + (readable_end - self.end).max(0);
@@ -259,7 +260,7 @@ impl SharePartition {
     }
 
     /// Returns the first offset from `from` on that could be acquired now.
-    pub fn next_offset(&self, from: i64, readable_end: i64) -> Option<i64> {
+    pub(crate) fn next_offset(&self, from: i64, readable_end: i64) -> Option<i64> {
         let has_room = self.unfinished < self.settings.record_locks.min(UNFINISHED_MAX);
         let new = Some(self.end).filter(|end| has_room && *end >= from);
         self.next_available(from).or(new).filter(|offset| *offset < readable_end)
@@ -282,7 +283,7 @@ impl SharePartition {
 
     /// Finishes the offsets `first..=last`, which have no record to deliver: control batches, aborted transactions, and
     /// what compaction or retention has removed. Records that are held or dead stay. Returns true if the state has changed.
-    pub fn skip(&mut self, first: i64, last: i64) -> bool {
+    pub(crate) fn skip(&mut self, first: i64, last: i64) -> bool {
         let before = (self.end, self.unfinished);
         if first > last {
             return false;
@@ -307,7 +308,7 @@ impl SharePartition {
 
     /// Acquires available records of the batch with the offsets `first..=last`, and adds them to `acquired`. Returns true
     /// if it has acquired any. Their locks begin with [`Self::sent`].
-    pub fn acquire(
+    pub(crate) fn acquire(
         &mut self,
         now_ms: i64,
         member: &Arc<str>,
@@ -364,12 +365,12 @@ impl SharePartition {
     }
 
     /// Notes that a response with these records was sent to the member: their deliveries count, and their locks begin.
-    pub fn sent(&mut self, now_ms: i64, member: &str, records: &[Acquired]) {
+    pub(crate) fn sent(&mut self, now_ms: i64, member: &str, records: &[Acquired]) {
         self.change_unsent(member, records, |this, range| this.locked(now_ms, range));
     }
 
     /// Takes back records that were acquired for the member, and that it will not get.
-    pub fn recall(&mut self, member: &str, records: &[Acquired]) {
+    pub(crate) fn recall(&mut self, member: &str, records: &[Acquired]) {
         self.change_unsent(member, records, |_, range| undelivered(range));
     }
 
@@ -391,7 +392,7 @@ impl SharePartition {
     }
 
     /// Extends the locks of a member by the time for which the broker will not read its acknowledgements.
-    pub fn postpone(&mut self, member: &str, by_ms: i64) {
+    pub(crate) fn postpone(&mut self, member: &str, by_ms: i64) {
         for range in self.ranges.values_mut().filter(|range| range.state.is_held_by(member)) {
             if let State::Held { until_ms, is_sent: true, .. } = &mut range.state {
                 *until_ms = until_ms.saturating_add(by_ms);
@@ -404,7 +405,12 @@ impl SharePartition {
     ///
     /// # Errors
     /// `INVALID_RECORD_STATE` if the member does not hold one of the records.
-    pub fn acknowledge(&mut self, now_ms: i64, member: &str, all: &[Acknowledgement]) -> Result<(), CommandError> {
+    pub(crate) fn acknowledge(
+        &mut self,
+        now_ms: i64,
+        member: &str,
+        all: &[Acknowledgement],
+    ) -> Result<(), CommandError> {
         let start = self.start();
         let current = || all.iter().filter(|each| each.last >= start).map(|each| (each.first.max(start), each));
         for (first, each) in current() {
@@ -464,7 +470,7 @@ impl SharePartition {
     }
 
     /// Releases all records of a member whose session has ended, without a backoff. Returns true if it held any.
-    pub fn release(&mut self, member: &str) -> bool {
+    pub(crate) fn release(&mut self, member: &str) -> bool {
         let is_held = |state: &State| state.is_held_by(member);
         self.change_where(is_held, |this, count, range| {
             if range.state.is_unsent() {
@@ -476,7 +482,7 @@ impl SharePartition {
     }
 
     /// Ends the locks and backoffs whose time is over. Returns true if there were any.
-    pub fn expire(&mut self, now_ms: i64) -> bool {
+    pub(crate) fn expire(&mut self, now_ms: i64) -> bool {
         let is_over = |state: &State| deadline(state).is_some_and(|until_ms| until_ms <= now_ms);
         self.change_where(is_over, |this, count, range| match range.state {
             State::Held { is_sent: false, .. } => Some(undelivered(range)),
@@ -489,7 +495,7 @@ impl SharePartition {
     }
 
     /// Returns when [`Self::expire`] is due next.
-    pub fn next_deadline(&self) -> Option<i64> {
+    pub(crate) fn next_deadline(&self) -> Option<i64> {
         self.ranges.values().filter_map(|range| deadline(&range.state)).min()
     }
 
@@ -504,13 +510,13 @@ impl SharePartition {
     }
 
     /// Finishes the dead records among `first..=last`: their dead letters are durable.
-    pub fn archive(&mut self, first: i64, last: i64) {
+    pub(crate) fn archive(&mut self, first: i64, last: i64) {
         self.change(first, last, |_, _, range| Some(range).filter(|range| !matches!(range.state, State::Dead(_))));
     }
 
     /// Makes the record of a dead letter available as if it had never been delivered, and remembers the letter. The log must
     /// have the record.
-    pub fn redrive(&mut self, letters_in: PartitionId, letter: &Letter) -> Verdict {
+    pub(crate) fn redrive(&mut self, letters_in: PartitionId, letter: &Letter) -> Verdict {
         assert!(!self.redriven.contains(letters_in, letter.position), "a letter is redriven once");
         let offset = letter.offset;
         let is_finished = match self.overlapping(offset, offset).next() {

@@ -4,7 +4,6 @@ use super::batch_acquisition::{Batches, Delivery, Read};
 use super::dead_letter_records::{self, Origin, Target};
 use super::lineage::Lineage;
 use super::record_delivery_state::{Allowance, SENT_WITHIN_MS, SharePartition};
-use super::session::{PARTITIONS_MAX, SessionKey, ShareSession};
 use super::snapshot::{Cause, Snapshot, UNFINISHED_MAX, Unfinished};
 use bytes::Bytes;
 use coreline_config::BrokerConfig;
@@ -15,6 +14,7 @@ use coreline_formats::log::batch::{self, BatchBuilder, Compression, TRANSACTIONA
 use coreline_formats::protocol::share::AcknowledgeType::{self, Accept, Reject, Release, Renew};
 use coreline_formats::protocol::share::redrive::{Letter, Position, Verdict};
 use coreline_formats::protocol::share::{Acknowledgement, Acquired};
+use coreline_node::net::share_session::{PARTITIONS_MAX, SessionKey, ShareSession};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};

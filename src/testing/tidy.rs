@@ -1,5 +1,5 @@
-//! Checks the rules of the repository: which module may import which, modules without I/O, the top level, file sizes, and
-//! words that no source may hold.
+//! Checks the rules of the repository: which module may import which, modules without I/O, the top level, the sizes of
+//! files and crates, and words that no source may hold.
 //!
 //! Cargo enforces the dependencies between crates. The tables below describe those inside a crate.
 //! A new import between modules is a decision: add it here, in the same commit as the code that needs it.
@@ -12,7 +12,7 @@ mod imports;
 mod links;
 
 use imports::Imports;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -29,6 +29,9 @@ const IGNORED: &[&str] = &["target", "node_modules", "corpus", "artifacts", ".py
 
 const LINES_MAX: usize = 1000;
 
+/// Of product code, with its comments. A larger crate is too much to read, and the compiler needs too much memory for it.
+const CRATE_LINES_MAX: usize = 40_000;
+
 /// The crates below `src` without I/O, clock and randomness. They depend on no other crate of the workspace.
 const WITHOUT_IO: &[&str] = &[
     "cluster",
@@ -39,12 +42,12 @@ const WITHOUT_IO: &[&str] = &[
     "monitoring",
     "pacing",
     "registry",
-    "rest",
+    "rest-messages",
     "security",
 ];
 
 /// The crates below `src` that run in the simulation, and so have I/O, clock and randomness only through their runtime.
-const FEATURES: &[&str] = &["audit", "backup", "balancer", "host", "mirror", "scrub", "share-groups", "tiering"];
+const FEATURES: &[&str] = &["audit", "backup", "balancer", "mirror", "scrub", "share-groups", "tiering", "usage"];
 
 /// Which modules of a crate each module there may import, besides itself.
 type Edges = &'static [(&'static str, &'static [&'static str])];
@@ -89,22 +92,27 @@ const EDGES_WITHOUT_IO: &[(&str, Edges)] = &[
     ("monitoring/", &[("latency", &[]), ("metrics", &[]), ("telemetry", &[]), ("traffic", &[])]),
 ];
 
-/// Which folders and files of `src/broker` each folder or file there may import, besides itself. An entry such as
+/// Which folders and files of `src/node` each folder or file there may import, besides itself. An entry such as
 /// `net/timeline` allows that file only.
-const BROKER_EDGES: Edges = &[
-    ("diagnostics", &[]),
+const NODE_EDGES: Edges = &[
     ("fatal", &[]),
+    ("first_copies", &[]),
     ("lease", &[]),
     ("logging_rate_limit", &[]),
+    ("long_work", &[]),
+    ("move_pace", &[]),
     ("objective", &[]),
     ("producer_id_throttle", &[]),
     ("write_refusals", &[]),
     ("disks", &["fatal"]),
-    ("first_copies", &[]),
+    ("apply_image", &["disks"]),
+    ("security", &["logging_rate_limit"]),
+    ("peers", &["security"]),
+    ("controller_handle", &["cores/messages"]),
     (
         "shard",
         &[
-            "controller/handle",
+            "controller_handle",
             "cores/core_brokers",
             "cores/messages",
             "cores/partition_gate",
@@ -113,6 +121,7 @@ const BROKER_EDGES: Edges = &[
             "lease",
             "long_work",
             "metrics",
+            "move_pace",
             "net/timeline",
             "objective",
             "peers",
@@ -122,23 +131,8 @@ const BROKER_EDGES: Edges = &[
         ],
     ),
     ("advertised_brokers", &["cores/core_brokers", "shard"]),
-    ("security", &["logging_rate_limit"]),
-    ("peers", &["security"]),
-    (
-        "controller",
-        &[
-            "cores/messages",
-            "disks/create",
-            "disks/stores",
-            "fatal",
-            "lease",
-            "logging_rate_limit",
-            "peers",
-            "security",
-        ],
-    ),
-    ("metrics", &["controller/handle", "controller/status", "cores/messages", "disks", "peers", "security", "shard"]),
-    ("cores", &["controller/handle", "disks", "fatal", "lease", "metrics", "shard"]),
+    ("metrics", &["shard"]),
+    ("cores", &["controller_handle", "disks", "fatal", "lease", "metrics", "shard"]),
     (
         "net",
         &[
@@ -150,83 +144,93 @@ const BROKER_EDGES: Edges = &[
             "security",
         ],
     ),
+    ("requests", &["advertised_brokers", "net", "shard"]),
     ("replication", &["disks", "lease", "peers", "shard"]),
-    ("telemetry", &["cores/messages", "logging_rate_limit", "net", "security", "shard"]),
-    ("self_test", &["disks", "metrics", "shard"]),
     ("coordinator", &["cores", "logging_rate_limit", "net/timeline", "shard"]),
+    ("produce", &["coordinator/transactions", "cores", "net", "requests", "security", "shard"]),
+    ("fetch", &["cores", "metrics", "net", "requests", "shard"]),
+    ("replica_fetch", &["metrics", "net", "replication"]),
+    ("forward", &["net"]),
+    ("feature", &["cores/messages", "metrics", "net", "requests"]),
     (
-        "features",
+        "dispatch",
         &[
-            "producer_id_throttle",
-            "controller/handle",
             "coordinator",
             "cores",
-            "disks",
-            "handlers/support/current_leaders",
-            "handlers/support/request_codec",
-            "lease",
-            "long_work",
-            "metrics",
+            "feature",
+            "fetch",
+            "forward",
             "net",
-            "peers",
-            "security/audit",
-            "security/password_guard",
-            "security/tls",
-            "shard",
-            "telemetry",
-        ],
-    ),
-    (
-        "handlers",
-        &[
-            "features",
-            "advertised_brokers",
-            "controller/handle",
-            "controller/meta_properties",
-            "coordinator",
-            "cores",
-            "diagnostics",
-            "disks",
-            "lease",
-            "long_work",
-            "metrics",
-            "net",
+            "produce",
+            "replica_fetch",
             "replication",
+            "requests",
             "security",
-            "self_test",
             "shard",
         ],
     ),
-    ("controller_service", &["controller", "handlers", "metrics", "net"]),
-    ("open_listeners", &["cores/core_brokers", "fatal", "net/listener"]),
-    ("open_controller", &["controller", "controller_service", "metrics", "net", "open_listeners", "security"]),
-    ("http_link", &["handlers", "metrics", "net", "peers", "security", "shard"]),
-    (
-        "server",
-        &[
-            "producer_id_throttle",
-            "controller",
-            "cores",
-            "disks",
-            "fatal",
-            "first_copies",
-            "handlers",
-            "http_link",
-            "lease",
-            "long_work",
-            "metrics",
-            "net",
-            "objective",
-            "open_controller",
-            "open_listeners",
-            "peers",
-            "security",
-            "self_test",
-            "shard",
-            "features",
-            "write_refusals",
-        ],
-    ),
+];
+
+/// The same for `src/broker`.
+const BROKER_EDGES: Edges = &[
+    ("diagnostics", &[]),
+    ("disks", &[]),
+    ("metrics", &[]),
+    ("self_test", &[]),
+    ("telemetry", &[]),
+    ("features", &["disks", "telemetry"]),
+    ("handlers", &["diagnostics", "features", "metrics", "self_test"]),
+    ("controller_service", &["handlers", "metrics/page_source", "open_listeners"]),
+    ("open_listeners", &[]),
+    ("http_link", &["handlers", "metrics/http_queries"]),
+    ("server", &["features", "handlers", "http_link", "metrics", "controller_service", "open_listeners", "self_test"]),
+];
+
+const EDGES_WITH_IO: &[(&str, Edges)] = &[("node/", NODE_EDGES), ("broker/", BROKER_EDGES)];
+
+/// The modules of `src/controller`, lowest first. Each may import only those before it. `lib` defines `Controller`, and those
+/// after it have its methods.
+const CONTROLLER_LAYERS: &[&str] = &[
+    "error",
+    "helper_threads",
+    "log",
+    "log_writer",
+    "outbox",
+    "unanswered_commands",
+    "replica",
+    "meta_properties",
+    "data_directory",
+    "node",
+    "hand_over_claims",
+    "command_queue",
+    "published_images",
+    "node_connections",
+    "contacts",
+    "lag",
+    "snapshot_schedule",
+    "observer_fetch",
+    "quorum",
+    "brokers",
+    "log_comparison",
+    "first_users",
+    "data_loss_warnings",
+    "commit",
+    "submit",
+    "level_upgrade",
+    "rack_defaults",
+    "credential_keys",
+    "dynamic_stores",
+    "registration",
+    "stall_watch",
+    "lib",
+    "new_cluster",
+    "open",
+    "peer_requests",
+    "listener",
+    "image_publishing_task",
+    "hand_over_lists",
+    "status",
+    "stuck_jobs",
 ];
 
 /// The modules of `src/store`, lowest first. Each may import only those before it.
@@ -273,7 +277,10 @@ const STORE_LAYERS: &[&str] = &[
     "api",
 ];
 
-/// The maximum number of files in `src/broker` that all import each other, directly or not. They must be in one folder.
+/// The crates that are checked for circles of imports.
+const CIRCLE_FOLDERS: &[&str] = &["node/", "controller/", "broker/"];
+
+/// The maximum number of files there that all import each other, directly or not. They must be in one folder.
 const CIRCLE_FILES_MAX: usize = 4;
 
 /// Calls that a pure module must not make.
@@ -305,12 +312,17 @@ struct Source {
 }
 
 impl Source {
-    /// Returns the text before the unit tests, without comments.
-    fn code(&self) -> String {
-        let body = match self.text.rfind("\n#[cfg(test)]\nmod ") {
+    /// Returns the text before the unit tests.
+    fn body(&self) -> &str {
+        match self.text.rfind("\n#[cfg(test)]\nmod ") {
             Some(end) if self.text[end + 1..].lines().nth(1).is_some_and(|l| l.ends_with('{')) => &self.text[..end],
             _ => &self.text,
-        };
+        }
+    }
+
+    /// Returns the text before the unit tests, without comments.
+    fn code(&self) -> String {
+        let body = self.body();
         let mut code = String::with_capacity(body.len());
         for line in body.lines() {
             let line = line.split("//").next().unwrap_or_default();
@@ -397,7 +409,26 @@ fn no_file_is_too_long() {
     report(&problems);
 }
 
-/// Returns the first component of a file's path: `broker` for `broker/net/frames`.
+#[test]
+fn no_crate_is_too_large() {
+    let sources = sources();
+    let mut sizes: BTreeMap<&str, usize> = BTreeMap::new();
+    for source in sources.iter().filter(|source| !source.is_test()) {
+        let name = first_component(source.path.trim_start_matches("src/"));
+        *sizes.entry(name).or_default() += source.body().lines().count();
+    }
+    let mut problems = Vec::new();
+    for (name, lines) in sizes {
+        if lines > CRATE_LINES_MAX {
+            problems.push(format!(
+                "{name}: {lines} lines of product code, the limit is {CRATE_LINES_MAX}: split the crate"
+            ));
+        }
+    }
+    report(&problems);
+}
+
+/// Returns the first component of a file's path: `node` for `node/net/frames`.
 fn first_component(file: &str) -> &str {
     file.split('/').next().unwrap_or(file)
 }
@@ -433,39 +464,51 @@ fn modules_import_only_what_they_may() {
     let imports = Imports::with_tests(&sources);
     let mut problems: Vec<_> =
         EDGES_WITHOUT_IO.iter().flat_map(|(folder, edges)| wrong_edges(&imports, folder, edges)).collect();
-    problems.extend(wrong_edges(&Imports::read(&sources), "broker/", BROKER_EDGES));
+    let imports = Imports::read(&sources);
+    problems.extend(EDGES_WITH_IO.iter().flat_map(|(folder, edges)| wrong_edges(&imports, folder, edges)));
     report(&problems);
+}
+
+/// Returns the imports below `folder` that do not go to an earlier one of `layers`.
+fn upward_edges(folder: &str, layers: &[&str]) -> Vec<String> {
+    let edges: Vec<_> = layers.iter().enumerate().map(|(at, module)| (*module, &layers[..at])).collect();
+    wrong_edges(&Imports::read(&sources()), folder, &edges)
+}
+
+#[test]
+fn calls_between_the_parts_of_the_controller_go_one_way() {
+    report(&upward_edges("controller/", CONTROLLER_LAYERS));
 }
 
 #[test]
 fn calls_between_the_parts_of_the_store_go_one_way() {
-    let edges: Vec<_> = STORE_LAYERS.iter().enumerate().map(|(at, module)| (*module, &STORE_LAYERS[..at])).collect();
-    let mut problems = wrong_edges(&Imports::read(&sources()), "store/", &edges);
+    let mut problems = upward_edges("store/", STORE_LAYERS);
     // The crate root defines `LogStore`, and `api` has its methods.
     problems.retain(|problem| !problem.ends_with("api must not import store/lib"));
     report(&problems);
 }
 
-/// Returns the circles of imports in the broker that are too large, or reach from one of its folders into another.
-fn wrong_circles(imports: &Imports) -> Vec<String> {
+/// Returns the circles of imports below `root` that are too large, or reach from one of its folders into another.
+fn wrong_circles(imports: &Imports, root: &str) -> Vec<String> {
     let mut problems = Vec::new();
-    for circle in imports.circles("broker/") {
-        let folder = |file: &&str| first_component(file.trim_start_matches("broker/")).to_owned();
+    for circle in imports.circles(root) {
+        let folder = |file: &&str| first_component(file.trim_start_matches(root)).to_owned();
         let folders: BTreeSet<String> = circle.iter().map(folder).collect();
         if circle.len() <= CIRCLE_FILES_MAX && folders.len() == 1 {
             continue;
         }
         let limit = format!("the limit is {CIRCLE_FILES_MAX} files of one folder");
         problems.push(format!("{} files in {folders:?} import each other, {limit}:", circle.len()));
-        let inside = imports.below("broker/").filter(|(file, other)| circle.contains(file) && circle.contains(other));
+        let inside = imports.below(root).filter(|(file, other)| circle.contains(file) && circle.contains(other));
         problems.extend(inside.map(|(file, other)| format!("  {file} imports {other}")));
     }
     problems
 }
 
 #[test]
-fn files_of_the_broker_do_not_import_each_other_in_large_circles() {
-    report(&wrong_circles(&Imports::read(&sources())));
+fn files_do_not_import_each_other_in_large_circles() {
+    let imports = Imports::read(&sources());
+    report(&CIRCLE_FOLDERS.iter().flat_map(|root| wrong_circles(&imports, root)).collect::<Vec<_>>());
 }
 
 #[test]
@@ -473,7 +516,7 @@ fn every_rule_has_a_module() {
     let mut problems = Vec::new();
     let root = root();
     let exists = |path: &str| root.join("src").join(path).is_dir() || root.join(format!("src/{path}.rs")).is_file();
-    let paths = EDGES_WITHOUT_IO.iter().chain(&[("broker/", BROKER_EDGES)]).flat_map(|(folder, edges)| {
+    let paths = EDGES_WITHOUT_IO.iter().chain(EDGES_WITH_IO).flat_map(|(folder, edges)| {
         let names = edges.iter().flat_map(|(module, allowed)| std::iter::once(module).chain(*allowed));
         names.map(move |name| format!("{folder}{name}"))
     });
@@ -572,8 +615,7 @@ fn only_the_start_of_a_node_needs_the_backends_of_a_real_machine() {
 #[test]
 fn pages_show_everything_as_text() {
     let sources = sources();
-    let unescaped =
-        sources.iter().filter(|s| s.path.starts_with("src/admin/") && s.code().contains("_already_escaped"));
+    let unescaped = sources.iter().filter(|s| s.path.starts_with("src/web/") && s.code().contains("_already_escaped"));
     report(
         &unescaped.map(|s| format!("{}: unescaped HTML would let a record add to a page", s.path)).collect::<Vec<_>>(),
     );
@@ -616,25 +658,26 @@ fn forbidden_imports_are_found() {
     let batch = source("src/formats/log/batch.rs", text);
     assert!(!batch.code().contains("std::fs"));
     let frames =
-        source("src/broker/net/frames.rs", "use crate::cores::connection_steering::Y;\nuse super::super::handlers::Z;");
-    let others = ["lib", "net/mod", "cores/mod", "cores/connection_steering", "handlers/mod"]
-        .map(|file| source(&format!("src/broker/{file}.rs"), ""));
+        source("src/node/net/frames.rs", "use crate::cores::connection_steering::Y;\nuse super::super::produce::Z;");
+    let others = ["lib", "net/mod", "cores/mod", "cores/connection_steering", "produce/mod"]
+        .map(|file| source(&format!("src/node/{file}.rs"), ""));
     let imports =
         Imports::read(&[vec![batch, frames, source("src/formats/protocol/mod.rs", "")], others.into()].concat());
     assert_eq!(
         wrong_edges(&imports, "formats/", EDGES_WITHOUT_IO[0].1),
         ["formats/log/batch: log must not import formats/protocol/mod"]
     );
-    let in_broker = wrong_edges(&imports, "broker/", BROKER_EDGES);
-    assert_eq!(in_broker, ["broker/net/frames: net must not import broker/handlers/mod"]);
+    let in_node = wrong_edges(&imports, "node/", NODE_EDGES);
+    assert_eq!(in_node, ["node/net/frames: net must not import node/produce/mod"]);
 }
 
 #[test]
 fn a_circle_through_two_folders_is_found() {
-    let source = |file: &str, text: &str| Source { path: format!("src/broker/{file}.rs"), text: text.to_owned() };
+    let source = |file: &str, text: &str| Source { path: format!("src/node/{file}.rs"), text: text.to_owned() };
     let (root, net) = (source("lib", ""), source("net/mod", "use crate::cores::X;"));
-    let circles = |cores: &str| wrong_circles(&Imports::read(&[root.clone(), net.clone(), source("cores/mod", cores)]));
+    let circles =
+        |cores: &str| wrong_circles(&Imports::read(&[root.clone(), net.clone(), source("cores/mod", cores)]), "node/");
     assert_eq!(circles("use coreline_formats::ids::Y;"), [""; 0]);
     let found = circles("use crate::net::Y;");
-    assert_eq!(found[1..], ["  broker/cores/mod imports broker/net/mod", "  broker/net/mod imports broker/cores/mod"]);
+    assert_eq!(found[1..], ["  node/cores/mod imports node/net/mod", "  node/net/mod imports node/cores/mod"]);
 }

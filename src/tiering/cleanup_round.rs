@@ -34,7 +34,7 @@ impl Tiers {
             result = result.and(self.remove_untiered(&mut unknown).await);
         }
         if let (false, Err(error)) = (self.cleanup_fails.replace(result.is_err()), &result) {
-            tracing::warn!(target: "coreline_tiering::cleanup", "failed to look for or delete objects that are no longer needed; will retry: {error}");
+            tracing::warn!("failed to look for or delete objects that are no longer needed; will retry: {error}");
         }
         report(&self.cleanup_job, result.as_ref().err());
         // At first sight, this broker may only be late to learn of a new topic.

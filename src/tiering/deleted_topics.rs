@@ -93,7 +93,7 @@ impl Tiers {
         match self.bucket.put_manifest(id, &mut closed, Some(version)).await {
             Ok(_) => {
                 let partition = format!("{}-{}", closed.topic, id.index);
-                tracing::info!(target: "coreline_tiering::cleanup", partition, "deleting the records in the object store");
+                tracing::info!(partition, "deleting the records in the object store");
                 // The request must not outlive the records that it was for.
                 if is_discarded {
                     self.bucket.store.delete(&self.bucket.key(id, DISCARD)).await?;

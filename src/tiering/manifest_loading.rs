@@ -153,7 +153,7 @@ impl Tiers {
             let may_be_restored = me.restore > 0 && view.version.is_none();
             let may_skip = is_own && !may_be_restored && !leadership.config.is_mirrored;
             if may_skip && next.continues(&local) && self.logs.skip(led.id, epoch, local.end..next.end).await? {
-                tracing::warn!(target: "coreline_tiering::view",
+                tracing::warn!(
                     partition = leadership.partition_name(led.id),
                     "the leader has lost offsets {} to {}, which the object store has; the log continues after them",
                     local.end,

@@ -16,9 +16,6 @@ use coreline_formats::log::retention::LocalFacts;
 use coreline_io::objects::{Condition, Version};
 use std::rc::Rc;
 
-/// The released target of these log messages.
-const LOGGER: &str = "coreline_tiering::writer";
-
 impl Tiers {
     pub(crate) fn leadership(&self, led: &Led) -> Result<Leadership, TierError> {
         self.logs.leadership(led.id).filter(|now| now.term() == led.term).ok_or(TierError::NotLeader)
@@ -90,10 +87,10 @@ impl Tiers {
         self.commit(led, &mut next, version).await?;
         let partition = leadership.partition_name(led.id);
         if let objects @ 1.. = led.summaries.take().len() {
-            tracing::warn!(target: LOGGER, partition, objects, "the manifest was missing or outdated, and is rebuilt from the objects");
+            tracing::warn!(partition, objects, "the manifest was missing or outdated, and is rebuilt from the objects");
         }
         if let Some(offset) = diverged_at {
-            tracing::warn!(target: LOGGER,
+            tracing::warn!(
                 partition,
                 offset,
                 "the leader's log differs from the uploaded records, as after an unclean election; those from this offset \
@@ -102,7 +99,7 @@ impl Tiers {
         }
         if let Some(gap) = gap.filter(|_| next.has_records()) {
             let (first, last) = (gap.start, gap.end - 1);
-            tracing::error!(target: LOGGER, partition, first, last, "an unclean election or a restore has given up these offsets");
+            tracing::error!(partition, first, last, "an unclean election or a restore has given up these offsets");
         }
         Ok((next, local))
     }

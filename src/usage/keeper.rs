@@ -3,9 +3,10 @@
 //!
 //! The file is only a hint: without it, the watch begins again. Older versions ignore it.
 
+use crate::activity::{self, Counters};
 use crate::ledger::{self, Ledger, MAGIC, PRECISION_MS};
 use crate::rounds::Rounds;
-use crate::{Counters, Task, Usage, UsageHost};
+use crate::{Task, Usage};
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_formats::protocol::usage::{CLIENTS_MAX, ITEMS_MAX, SHARE_TIMES, UsageRequest, UseTimes, VERSION};
@@ -80,20 +81,20 @@ impl Keeper {
     }
 }
 
-impl<H: UsageHost> Usage<H> {
+impl Usage {
     pub(crate) async fn keep_times(self: &Rc<Self>) {
-        let (host, runtime, keeper) = (&*self.host, self.host.runtime(), &self.keeper);
-        if host.id() != host.last_shard() {
+        let (shard, runtime, keeper) = (&*self.shard, &self.shard.runtime, &self.keeper);
+        if shard.id != shard.last_shard() {
             return;
         }
         let (file, now_ms) =
-            (runtime.read_file(&host.config().data_dir.join(FILE)).await.unwrap_or_default(), runtime.wall_ms());
-        let ledger = host.helpers().run(move || Ledger::decode(&file, now_ms)).await;
+            (runtime.read_file(&shard.config.data_dir.join(FILE)).await.unwrap_or_default(), runtime.wall_ms());
+        let ledger = shard.helpers.run(move || Ledger::decode(&file, now_ms)).await;
         keeper.ledger.replace(Some(ledger.ok().flatten().unwrap_or_default()));
         keeper.saved.set(Copied::default().after(0, runtime.now(), false));
         let mut before = Arc::new(ClusterImage::default());
         loop {
-            let (began, image) = (runtime.now(), host.image());
+            let (began, image) = (runtime.now(), shard.image());
             self.watch_new_topics(&image, &before).await;
             self.collect().await;
             self.send_where_due(&image);
@@ -111,7 +112,7 @@ impl<H: UsageHost> Usage<H> {
     }
 
     /// Saves the last uses. Call it on each shard when its connections have closed.
-    pub async fn stop(&self) {
+    pub(crate) async fn stop(&self) {
         let last_round = async {
             self.collect().await;
             if self.keeper.with(|ledger| self.keeper.saved.get().changes != Some(ledger.changes)) {
@@ -119,35 +120,36 @@ impl<H: UsageHost> Usage<H> {
             }
         };
         if self.keeper.ledger.borrow().is_some() {
-            within(self.host.runtime(), ROUND_WITHIN, last_round).await;
+            within(&self.shard.runtime, ROUND_WITHIN, last_round).await;
         }
     }
 
     async fn watch_new_topics(&self, image: &ClusterImage, before: &ClusterImage) {
-        let watched_since_ms = self.host.runtime().wall_ms();
+        let watched_since_ms = self.shard.runtime.wall_ms();
         for (_, new) in image.changed_topics(before).into_iter().filter(|(old, _)| old.is_none()) {
             let times = UseTimes { watched_since_ms, ..UseTimes::default() };
             new.into_iter().for_each(|topic| self.keeper.with(|ledger| ledger.merge(topic.id, times, false)));
-            self.host.runtime().yield_if_due().await;
+            self.shard.runtime.yield_if_due().await;
         }
     }
 
     async fn collect(&self) {
         // A core that hangs must not hold up the others. Its uses are lost only if its reply comes too late.
-        let ask = |shard| within(self.host.runtime(), 10 * INTERVAL, self.ask(shard, Task::NewUses));
+        let ask = |shard| within(&self.shard.runtime, 10 * INTERVAL, self.ask(shard, Task::NewUses));
         for reply in
-            futures_util::future::join_all(ShardId::all(self.host.shards()).map(ask)).await.into_iter().flatten()
+            futures_util::future::join_all(ShardId::all(self.shard.shards).map(ask)).await.into_iter().flatten()
         {
             for (id, times) in reply.times {
                 self.keeper.with(|ledger| ledger.merge(id, times, true));
-                self.host.runtime().yield_if_due().await;
+                self.shard.runtime.yield_if_due().await;
             }
         }
     }
 
     /// Returns the topics that were used on this core since the last call.
     pub(crate) async fn new_uses(&self) -> Vec<(TopicId, UseTimes)> {
-        let (counters, now_ms, mut uses) = (self.host.counters().await, self.host.runtime().wall_ms(), Vec::new());
+        let (counters, now_ms, mut uses) =
+            (activity::counters(&self.shard).await, self.shard.runtime.wall_ms(), Vec::new());
         for (id, new) in &counters {
             let old = self.keeper.seen.borrow().get(id).copied().unwrap_or_default();
             let [written_ms, read_ms, polled_ms] =
@@ -155,14 +157,14 @@ impl<H: UsageHost> Usage<H> {
                     .map(|has_moved| if has_moved { now_ms } else { 0 });
             let times = UseTimes { watched_since_ms: 0, written_ms, read_ms, polled_ms };
             uses.extend((times.used_ms() > 0).then_some((*id, times)));
-            self.host.runtime().yield_if_due().await;
+            self.shard.runtime.yield_if_due().await;
         }
         self.keeper.seen.replace(counters);
         uses
     }
 
     async fn save(&self) {
-        let (runtime, keeper, image) = (self.host.runtime(), &self.keeper, self.host.image());
+        let (runtime, keeper, image) = (&self.shard.runtime, &self.keeper, self.shard.image());
         let _alone = keeper.writer.acquire(1).await;
         let (began, now_ms, mut last) = (runtime.now(), runtime.wall_ms(), None);
         let (changes, mut body) = keeper.with(|ledger| (ledger.changes, ledger.head(now_ms)));
@@ -180,10 +182,10 @@ impl<H: UsageHost> Usage<H> {
             }
             runtime.yield_if_due().await;
         }
-        let Ok(file) = self.host.helpers().run(move || sealed::seal(MAGIC, |out| out.extend(body))).await else {
+        let Ok(file) = self.shard.helpers.run(move || sealed::seal(MAGIC, |out| out.extend(body))).await else {
             return;
         };
-        let result = runtime.write_large_file_atomic(&self.host.config().data_dir.join(FILE), file).await;
+        let result = runtime.write_large_file_atomic(&self.shard.config.data_dir.join(FILE), file).await;
         if let (Err(error), false) = (&result, keeper.saved.get().has_failed) {
             tracing::warn!(%error, "failed to save when topics were last used; will retry every minute");
         }
@@ -192,15 +194,15 @@ impl<H: UsageHost> Usage<H> {
 
     /// Begins to send each other broker what it lacks. One that has registered again gets everything.
     fn send_where_due(self: &Rc<Self>, image: &ClusterImage) {
-        let (runtime, mut sent) = (self.host.runtime(), self.keeper.sent.borrow_mut());
-        let is_peer = |id: BrokerId| id != self.host.node_id() && image.is_active(id);
+        let (runtime, mut sent) = (&self.shard.runtime, self.keeper.sent.borrow_mut());
+        let is_peer = |id: BrokerId| id != self.shard.node_id() && image.is_active(id);
         sent.retain(|(id, epoch), _| image.brokers.get(id).is_some_and(|broker| broker.epoch == *epoch));
         for peer in image.brokers.iter().filter(|(id, _)| is_peer(**id)).map(|(id, broker)| (*id, broker.epoch)) {
             let is_due = |copied: &mut Copied| self.keeper.with(|ledger| copied.is_due(ledger, runtime.now()));
             let Some(copied) = sent.entry(peer).or_insert(Some(Copied::default())).take_if(is_due) else { continue };
             let this = Rc::clone(self);
             drop(runtime.spawn(TaskGroup::Background, "send the times of topics", async move {
-                let (began, changes) = (this.host.runtime().now(), this.keeper.with(|ledger| ledger.changes));
+                let (began, changes) = (this.shard.runtime.now(), this.keeper.with(|ledger| ledger.changes));
                 let has_failed = this.send(peer.0, copied.changes).await.is_none();
                 this.keeper.sent.borrow_mut().insert(peer, Some(copied.after(changes, began, has_failed)));
             }));
@@ -214,20 +216,20 @@ impl<H: UsageHost> Usage<H> {
             if !times.is_empty() {
                 let times = times.into_iter().map(|(id, times)| (id.0, times)).collect();
                 let request = UsageRequest { operation: SHARE_TIMES, times, ..UsageRequest::default() };
-                let response = self.host.call_broker(broker, VERSION, &request, RESPONSE_WITHIN).await;
+                let response = self.shard.call_broker(broker, VERSION, &request, RESPONSE_WITHIN).await;
                 response.ok().filter(|response| response.error_code == 0)?;
             }
             if last.is_none() {
                 return Some(());
             }
-            self.host.runtime().yield_if_due().await;
+            self.shard.runtime.yield_if_due().await;
         }
     }
 
     /// Adds what another broker knows. Returns false if the file has not been read yet.
     pub(crate) async fn merge_times(&self, times: Vec<(TopicId, UseTimes)>) -> bool {
         if self.keeper.ledger.borrow().is_none() {
-            self.keeper.rounds.refresh(self.host.runtime(), ROUND_WITHIN).await;
+            self.keeper.rounds.refresh(&self.shard.runtime, ROUND_WITHIN).await;
         }
         let merge = |ledger: &mut Ledger| times.into_iter().for_each(|(id, times)| ledger.merge(id, times, false));
         self.keeper.ledger.borrow_mut().as_mut().map(merge).is_some()
@@ -236,7 +238,7 @@ impl<H: UsageHost> Usage<H> {
     pub(crate) async fn times_of(&self, topics: &[TopicId]) -> Vec<(TopicId, UseTimes)> {
         // A tool that asks for many topics in turn must not wait for a round each time.
         if topics.len() < CLIENTS_MAX || self.keeper.ledger.borrow().is_none() {
-            self.keeper.rounds.refresh(self.host.runtime(), ROUND_WITHIN).await;
+            self.keeper.rounds.refresh(&self.shard.runtime, ROUND_WITHIN).await;
         }
         let ledger = self.keeper.ledger.borrow();
         topics.iter().filter_map(|id| Some((*id, ledger.as_ref()?.get(*id)?))).collect()

@@ -1,11 +1,12 @@
 //! Compares the positions of groups with the logs that this broker leads. It changes nothing, except that it loads the logs.
 
-use crate::{Search, Task, Usage, UsageHost};
+use crate::{Task, Usage};
 use coreline_formats::ids::{LeaderEpoch, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::share::call;
 use coreline_formats::protocol::usage::{Measurement, Position};
 use coreline_io::{Monotonic, within};
 use coreline_shards::ShardId;
+use coreline_share_groups::oldest::{Search, outlook};
 use coreline_store::Outlook;
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
@@ -20,13 +21,13 @@ pub(crate) fn id_of(position: &Position) -> PartitionId {
     PartitionId { topic: TopicId(position.topic), index: PartitionIndex(position.partition) }
 }
 
-impl<H: UsageHost> Usage<H> {
+impl Usage {
     /// Returns one measurement for each position, on any shard.
     pub(crate) async fn measure(&self, positions: Vec<Position>, downloads: bool) -> Vec<Measurement> {
-        let (image, mut found) = (self.host.image(), vec![Measurement::default(); positions.len()]);
+        let (image, mut found) = (self.shard.image(), vec![Measurement::default(); positions.len()]);
         let mut by_shard = BTreeMap::<ShardId, (Vec<usize>, Vec<Position>)>::new();
         for (place, position) in positions.into_iter().enumerate() {
-            let Ok((shard, _)) = self.host.locate(&image, id_of(&position)) else { continue };
+            let Ok((shard, _)) = self.shares.locate(&image, id_of(&position)) else { continue };
             let (places, positions) = by_shard.entry(shard).or_default();
             places.push(place);
             positions.push(position);
@@ -42,7 +43,7 @@ impl<H: UsageHost> Usage<H> {
 
     /// Does the same for partitions of this shard.
     pub(crate) async fn measure_here(&self, positions: &[Position], downloads: bool) -> Vec<Measurement> {
-        let runtime = self.host.runtime();
+        let runtime = &self.shard.runtime;
         // All at once, so that a log that hangs does not hide the others.
         let counts =
             join_all(positions.iter().map(|position| within(runtime, STEP_WITHIN, self.count(position)))).await;
@@ -61,12 +62,13 @@ impl<H: UsageHost> Usage<H> {
 
     /// Returns the leader epoch, and what the offsets alone tell; `None` if this shard does not lead the log, or cannot read it.
     async fn count(&self, position: &Position) -> Option<(LeaderEpoch, Measurement)> {
-        let (host, id) = (&*self.host, id_of(position));
-        host.runtime().yield_if_due().await;
-        let (_, epoch) = host.look(|image| host.locate(image, id)).ok().filter(|(shard, _)| *shard == host.id())?;
-        let ends = host.load_end_offsets(id).await.ok()?;
+        let (shard, id) = (&*self.shard, id_of(position));
+        shard.runtime.yield_if_due().await;
+        let located = shard.controller.look(|image| self.shares.locate(image, id));
+        let (_, epoch) = located.ok().filter(|(owner, _)| *owner == shard.id)?;
+        let ends = shard.store.log(id).load_end_offsets().await.ok()?;
         let (log_start, end) = (ends.log_start.0, ends.high_watermark.0);
-        host.outlook(id, end).filter(|outlook| outlook.is_end_known)?;
+        outlook(shard, id, end).filter(|outlook| outlook.is_end_known)?;
         let (first, records) = if position.is_shared {
             let shared = call::Position { group: position.group.clone(), snapshot: position.snapshot.clone() };
             self.shares.unfinished_at(id, &shared).await.map(|((_, first), records)| (first, records))?
@@ -74,7 +76,7 @@ impl<H: UsageHost> Usage<H> {
             let first = position.offset.max(log_start).min(end);
             (first, end - first)
         };
-        let (skipped, skipped_until) = host.skips().of(id, position);
+        let (skipped, skipped_until) = shard.meters.skips.of(id, position);
         let unknown = Measurement { is_known: true, oldest_ms: -1, expires_in_ms: -1, ..Measurement::default() };
         Some((LeaderEpoch(epoch), Measurement { log_start, end, first, records, skipped, skipped_until, ..unknown }))
     }
@@ -87,18 +89,18 @@ impl<H: UsageHost> Usage<H> {
         counted: Measurement,
         (deadline, downloads_until): (Monotonic, Option<Monotonic>),
     ) -> Measurement {
-        let (host, id, group) = (&*self.host, id_of(position), position.group.as_str());
+        let (shard, id, group) = (&*self.shard, id_of(position), position.group.as_str());
         // A consumer's isolation level is unknown. One that gets aborted records also commits them.
         let skips_aborted = !position.is_shared || self.shares.reads_committed(group);
         let search = Search { id, epoch, group, from: counted.first, skips_aborted, downloads_until };
-        let left = deadline.since(host.runtime().now());
+        let left = deadline.since(shard.runtime.now());
         if left.is_zero() {
             return counted;
         }
-        let find = host.oldest().find(host, search, counted.records);
-        let Some((backlog, first)) = within(host.runtime(), left, find).await else { return counted };
-        let (retention_used, expires_in_ms) = match (backlog.lag > 0).then(|| host.outlook(id, first)).flatten() {
-            Some(outlook) => expiry(&outlook, backlog.age_ms(host.runtime().wall_ms())),
+        let find = self.shares.oldest.find(shard, search, counted.records);
+        let Some((backlog, first)) = within(&shard.runtime, left, find).await else { return counted };
+        let (retention_used, expires_in_ms) = match (backlog.lag > 0).then(|| outlook(shard, id, first)).flatten() {
+            Some(outlook) => expiry(&outlook, backlog.age_ms(shard.runtime.wall_ms())),
             None => (0.0, None),
         };
         let (oldest_ms, expires_in_ms) = (backlog.oldest_ms.unwrap_or(-1), expires_in_ms.unwrap_or(-1));

@@ -1,9 +1,9 @@
 //! The metrics of groups. Each family has the groups and topics with its largest values.
 
 use crate::topic_lag::Totals;
-use crate::{GroupId, Usage, UsageHost};
-use coreline_host::Metrics;
+use crate::{GroupId, Usage};
 use coreline_monitoring::metrics::{Family, Page};
+use coreline_node::metrics::Metrics;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
@@ -50,7 +50,7 @@ const FAMILIES: [(Read, Write); 6] = [
 
 /// What one shard reports: for each family, the samples with the smallest on top.
 #[derive(Debug, Default)]
-pub struct LagReport([BinaryHeap<Reverse<Sample>>; FAMILIES.len()]);
+pub(crate) struct LagReport([BinaryHeap<Reverse<Sample>>; FAMILIES.len()]);
 
 impl LagReport {
     fn add(&mut self, group: &GroupId, topic: &Arc<str>, totals: &Totals, is_shared: bool) {
@@ -86,10 +86,10 @@ impl Metrics for LagReport {
     }
 }
 
-impl<H: UsageHost> Usage<H> {
+impl Usage {
     /// Returns the result of the last survey. Calls `pause` after each short step.
-    pub async fn report(&self, pause: &impl AsyncFn()) -> LagReport {
-        let (image, now, mut report, mut last) = (self.host.image(), self.now(), LagReport::default(), None);
+    pub(crate) async fn report(&self, pause: &impl AsyncFn()) -> LagReport {
+        let (image, now, mut report, mut last) = (self.shard.image(), self.now(), LagReport::default(), None);
         while let Some(group) = self.group_after(last.as_deref()) {
             let of_topics: Vec<_> = {
                 let groups = self.surveys.groups.borrow();

@@ -1,7 +1,7 @@
 //! Responds to [the requests](coreline_formats::protocol::usage) of tools and of other brokers, on the shard of their connection.
 
 use crate::survey::PAGE_LAGS;
-use crate::{Task, Usage, UsageHost};
+use crate::{Task, Usage};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
@@ -28,9 +28,9 @@ fn sees(rights: &Rights, lag: &Lag) -> bool {
         .all(|each| rights.sees(Operation::Describe, each))
 }
 
-impl<H: UsageHost> Usage<H> {
+impl Usage {
     /// Responds to a request.
-    pub async fn respond(&self, rights: &Rights, request: UsageRequest) -> UsageResponse {
+    pub(crate) async fn respond(&self, rights: &Rights, request: UsageRequest) -> UsageResponse {
         let mut response = UsageResponse { next_core: -1, ..UsageResponse::default() };
         match self.fill(rights, request, &mut response).await {
             Ok(()) => response,
@@ -52,8 +52,8 @@ impl<H: UsageHost> Usage<H> {
             GROUP => {
                 let group = request.group.ok_or(ErrorCode::InvalidRequest)?;
                 rights.check(Operation::Describe, Resource::Group(&group))?;
-                let (_, shard) = self.host.find_coordinator(&group)?;
-                let reply = self.host.call_shard(shard, crate::Call(Task::MeasureGroup(group))).await;
+                let (_, shard) = self.groups.find(&group)?;
+                let reply = self.shard.call_feature(shard, crate::Call(Task::MeasureGroup(group))).await;
                 let reply = reply.ok_or(ErrorCode::NotCoordinator)?;
                 reply.error.map_or(Ok(()), Err)?;
                 response.lags = reply.lags.into_iter().filter(|lag| sees(rights, lag)).collect();
@@ -72,7 +72,7 @@ impl<H: UsageHost> Usage<H> {
             SHARE_TIMES => {
                 rights.check(Operation::ClusterAction, Resource::Cluster)?;
                 let times = request.times.into_iter().map(|(id, times)| (TopicId(id), times)).collect();
-                self.ask(self.host.last_shard(), Task::Merge(times)).await.error.map_or(Ok(()), Err)?;
+                self.ask(self.shard.last_shard(), Task::Merge(times)).await.error.map_or(Ok(()), Err)?;
             }
             _ => return Err(ErrorCode::InvalidRequest),
         }
@@ -88,11 +88,11 @@ impl<H: UsageHost> Usage<H> {
         response: &mut UsageResponse,
     ) -> Result<(), ErrorCode> {
         let first = usize::try_from(request.core).map_err(|_| ErrorCode::InvalidRequest)?;
-        let (shards, topics) = (|| ShardId::all(self.host.shards()), BTreeSet::from_iter(request.topics));
+        let (shards, topics) = (|| ShardId::all(self.shard.shards), BTreeSet::from_iter(request.topics));
         let mut after = request.group;
         if after.is_none() {
             let surveys = join_all(shards().map(|shard| self.ask(shard, Task::Survey))).await;
-            let image = self.host.image();
+            let image = self.shard.image();
             let mut offsets = image.topic(OFFSETS_TOPIC).into_iter().flat_map(|topic| &topic.partitions);
             let offline =
                 offsets.any(|each| image.leader_of(each).is_none()).then_some(ErrorCode::CoordinatorNotAvailable);
@@ -110,24 +110,24 @@ impl<H: UsageHost> Usage<H> {
                     response.next_core = shard.0.into();
                     return Ok(());
                 }
-                self.host.runtime().yield_if_due().await;
+                self.shard.runtime.yield_if_due().await;
             }
         }
         Ok(())
     }
 
     async fn describe_topics(&self, rights: &Rights, names: &[String], with_clients: bool) -> Vec<TopicUse> {
-        let image = self.host.image();
+        let image = self.shard.image();
         let seen = names.iter().filter(|name| rights.sees(Operation::Describe, Resource::Topic(name)));
         let topics: BTreeMap<TopicId, &String> = seen.filter_map(|name| Some((image.topic(name)?.id, name))).collect();
         let (ids, mut clients) = (Vec::from_iter(topics.keys().copied()), BTreeMap::new());
-        for shard in ShardId::all(self.host.shards()).filter(|_| with_clients) {
+        for shard in ShardId::all(self.shard.shards).filter(|_| with_clients) {
             for (topic, found) in self.ask(shard, Task::Clients(ids.clone())).await.clients {
                 found.into_iter().for_each(|client| add_client(&mut clients, topic, client));
-                self.host.runtime().yield_if_due().await;
+                self.shard.runtime.yield_if_due().await;
             }
         }
-        let times = BTreeMap::from_iter(self.ask(self.host.last_shard(), Task::Times(ids)).await.times);
+        let times = BTreeMap::from_iter(self.ask(self.shard.last_shard(), Task::Times(ids)).await.times);
         let describe = |(id, name): (TopicId, &String)| TopicUse {
             name: name.clone(),
             times: times.get(&id).copied().unwrap_or_default(),

@@ -7,9 +7,9 @@
 use crate::leader::id_of;
 use crate::rounds::Rounds;
 use crate::topic_lag::{Now, Observed, PartitionState, TopicLag};
-use crate::{GroupId, Usage, UsageHost};
+use crate::{GroupId, Usage};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
-use coreline_coordinators::groups::GroupPositions;
+use coreline_coordinators::groups::{Coordinator, GroupPositions};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
 use coreline_formats::protocol::usage::{Lag, MEASURE, MEASURE_ALL, Measurement, Position, UsageRequest, VERSION};
@@ -82,9 +82,9 @@ struct Survey {
     losses: usize,
 }
 
-impl<H: UsageHost> Usage<H> {
+impl Usage {
     pub(crate) async fn survey_for_ever(&self) {
-        let (runtime, surveys) = (self.host.runtime(), &self.surveys);
+        let (runtime, surveys) = (&self.shard.runtime, &self.surveys);
         let mut due = runtime.now().plus(INTERVAL);
         for number in 1..u64::MAX {
             surveys.rounds.begin(runtime, due).await;
@@ -99,26 +99,25 @@ impl<H: UsageHost> Usage<H> {
     /// Returns false if groups of this shard may be missing, because their coordinator is new.
     pub(crate) async fn survey_for_tool(&self) -> bool {
         self.surveys.is_for_tool.set(true);
-        self.surveys.rounds.refresh(self.host.runtime(), TOOL_WAITS).await;
-        self.host.coordinators().iter().all(|id| self.surveys.covered.borrow().contains(id))
+        self.surveys.rounds.refresh(&self.shard.runtime, TOOL_WAITS).await;
+        self.groups.hosted().iter().all(|id| self.surveys.covered.borrow().contains(id))
     }
 
     /// Brings the lags up to date for a [report](Self::report), if that is quick. It reads nothing from the object store.
-    pub async fn survey_for_scrape(&self) {
-        if !self.host.coordinators().is_empty() || !self.surveys.groups.borrow().is_empty() {
-            self.surveys.rounds.refresh(self.host.runtime(), SCRAPE_WAITS / self.host.shards() as u32).await;
+    pub(crate) async fn survey_for_scrape(&self) {
+        if !self.groups.hosted().is_empty() || !self.surveys.groups.borrow().is_empty() {
+            self.surveys.rounds.refresh(&self.shard.runtime, SCRAPE_WAITS / self.shard.shards as u32).await;
         }
     }
 
     async fn survey(&self, survey: &mut Survey) {
-        let (runtime, mut batch, coordinators) = (self.host.runtime(), Vec::<Reading>::new(), self.host.coordinators());
+        let (runtime, mut batch, coordinators) = (&self.shard.runtime, Vec::<Reading>::new(), self.groups.hosted());
         let mut covered = BTreeSet::from_iter(coordinators.iter().copied());
         let (downloads_until, mut measured) = (runtime.now().plus(DOWNLOADS_FOR), 0);
         for &coordinator in &coordinators {
             let mut last: Option<GroupId> = None;
             loop {
-                let step =
-                    self.host.look_at_groups(coordinator, |groups| groups.positions_after(last.as_deref())).await;
+                let step = self.look_at_groups(coordinator, |groups| groups.positions_after(last.as_deref())).await;
                 if step.is_none() {
                     covered.remove(&coordinator);
                 }
@@ -148,14 +147,14 @@ impl<H: UsageHost> Usage<H> {
 
     /// Removes the groups that a survey has not found. If a coordinator was loading or busy, only those that have left this shard.
     async fn forget_other_groups(&self, survey: u64, is_whole: bool) {
-        let is_here = |group: &str| self.host.find_coordinator(group).is_ok_and(|(_, shard)| shard == self.host.id());
+        let is_here = |group: &str| self.groups.find(group).is_ok_and(|(_, shard)| shard == self.shard.id);
         let mut last = None;
         while let Some(group) = self.group_after(last.as_deref()) {
             if self.surveys.groups.borrow()[&group].survey != survey && (is_whole || !is_here(&group)) {
                 self.surveys.groups.borrow_mut().remove(&group);
             }
             last = Some(group);
-            self.host.runtime().yield_if_due().await;
+            self.shard.runtime.yield_if_due().await;
         }
     }
 
@@ -169,7 +168,7 @@ impl<H: UsageHost> Usage<H> {
 
     /// Returns the positions of a group in all partitions of the topics that it reads.
     async fn readings(&self, of: GroupPositions) -> Vec<Reading> {
-        let (image, mut readings) = (self.host.image(), BTreeMap::<TopicId, Reading>::new());
+        let (image, mut readings) = (self.shard.image(), BTreeMap::<TopicId, Reading>::new());
         for (name, offsets) in &of.topics {
             let Some(topic) = image.topic(name) else { continue };
             let mut committed = vec![-1; topic.partitions.len()];
@@ -207,19 +206,19 @@ impl<H: UsageHost> Usage<H> {
             counted_until: known.counted_until,
             ..position
         });
-        self.host.runtime().yield_if_due().await;
+        self.shard.runtime.yield_if_due().await;
     }
 
     /// Has the leaders measure all positions.
     async fn observe(&self, readings: &mut [Reading], survey: &Survey) {
-        let (image, mut by_leader) = (self.host.image(), BTreeMap::<BrokerId, Vec<(usize, usize)>>::new());
+        let (image, mut by_leader) = (self.shard.image(), BTreeMap::<BrokerId, Vec<(usize, usize)>>::new());
         for (place, reading) in readings.iter().enumerate() {
             for (index, position) in reading.positions.iter().enumerate() {
                 let partition = position.as_ref().and_then(|position| image.partition(id_of(position)));
                 if let Some(leader) = partition.and_then(|partition| image.leader_of(partition)) {
                     by_leader.entry(leader).or_default().push((place, index));
                 }
-                self.host.runtime().yield_if_due().await;
+                self.shard.runtime.yield_if_due().await;
             }
         }
         let all = &*readings;
@@ -232,7 +231,7 @@ impl<H: UsageHost> Usage<H> {
         };
         for ((place, index), measurement) in join_all(by_leader.into_iter().map(ask)).await.into_iter().flatten() {
             readings[place].observed[index].measurement = measurement;
-            self.host.runtime().yield_if_due().await;
+            self.shard.runtime.yield_if_due().await;
         }
         for of_group in readings.chunk_by_mut(|a, b| a.group == b.group) {
             self.confirm_offsets(of_group).await;
@@ -268,7 +267,7 @@ impl<H: UsageHost> Usage<H> {
         positions: Vec<Position>,
         downloads: bool,
     ) -> Option<Vec<Measurement>> {
-        if leader == self.host.node_id() {
+        if leader == self.shard.node_id() {
             return Some(self.measure(positions, downloads).await);
         }
         let request = UsageRequest {
@@ -276,8 +275,8 @@ impl<H: UsageHost> Usage<H> {
             positions,
             ..UsageRequest::default()
         };
-        let call = self.host.call_broker(leader, VERSION, &request, RESPONSE_WITHIN);
-        let response = self.host.unless(|image| !image.is_active(leader), call).await?;
+        let call = self.shard.call_broker(leader, VERSION, &request, RESPONSE_WITHIN);
+        let response = self.shard.controller.unless(|image| !image.is_active(leader), call).await?;
         Some(
             response
                 .inspect_err(|why| tracing::debug!("failed to measure groups on broker {leader}: {why}"))
@@ -293,7 +292,7 @@ impl<H: UsageHost> Usage<H> {
                 |position: &Position| position.offset.max(position.counted_until) < observed.measurement.log_start;
             position.as_ref().is_some_and(|position| !position.is_shared && is_before(position))
         };
-        self.host.runtime().yield_if_due().await;
+        self.shard.runtime.yield_if_due().await;
         if !readings.iter().any(|reading| reading.positions.iter().zip(&reading.observed).any(is_overtaken)) {
             return;
         }
@@ -311,8 +310,8 @@ impl<H: UsageHost> Usage<H> {
     }
 
     async fn positions_of(&self, group: &str) -> Result<Option<GroupPositions>, ErrorCode> {
-        let (coordinator, _) = self.host.find_coordinator(group)?;
-        let found = self.host.look_at_groups(coordinator, |groups| groups.positions_of(group)).await;
+        let (coordinator, _) = self.groups.find(group)?;
+        let found = self.look_at_groups(coordinator, |groups| groups.positions_of(group)).await;
         found.ok_or(ErrorCode::CoordinatorLoadInProgress)
     }
 
@@ -320,7 +319,7 @@ impl<H: UsageHost> Usage<H> {
     async fn update(&self, mut readings: Vec<Reading>, survey: &mut Survey) {
         self.observe(&mut readings, survey).await;
         for of_group in readings.chunk_by(|a, b| a.group == b.group) {
-            let (group, image) = (&of_group[0].group, self.host.image());
+            let (group, image) = (&of_group[0].group, self.shard.image());
             for reading in of_group {
                 let (records, offsets) = {
                     let mut groups = self.surveys.groups.borrow_mut();
@@ -347,7 +346,7 @@ impl<H: UsageHost> Usage<H> {
                         "retention or DeleteRecords has deleted records that a group had not read"
                     );
                 }
-                self.host.runtime().yield_if_due().await;
+                self.shard.runtime.yield_if_due().await;
             }
             let mut groups = self.surveys.groups.borrow_mut();
             let known = groups.entry(Arc::clone(group)).or_default();
@@ -363,19 +362,19 @@ impl<H: UsageHost> Usage<H> {
         let known = |reading: &Reading| self.surveys.groups.borrow().get(group)?.topics.get(&reading.topic.id).cloned();
         let known: Vec<TopicLag> = readings.iter().map(|reading| known(reading).unwrap_or_default()).collect();
         self.observe(&mut readings, &Survey { downloads: true, ..Survey::default() }).await;
-        let (image, now, mut lags) = (self.host.image(), self.now(), Vec::new());
+        let (image, now, mut lags) = (self.shard.image(), self.now(), Vec::new());
         for (reading, mut lag) in readings.into_iter().zip(known) {
             reading.apply(&mut lag, now, &image);
             let partitions = lag.describe_partitions(&reading.observed);
             lags.push(Lag { partitions, ..lag.describe(group, &reading.topic.name, now.monotonic_ms) });
-            self.host.runtime().yield_if_due().await;
+            self.shard.runtime.yield_if_due().await;
         }
         Ok(lags)
     }
 
     /// Returns a page of the last results. It is empty after the last group.
     pub(crate) fn lags_after(&self, after: Option<&str>) -> Vec<Lag> {
-        let (image, now, mut lags) = (self.host.image(), self.now(), Vec::new());
+        let (image, now, mut lags) = (self.shard.image(), self.now(), Vec::new());
         for (group, known) in
             self.surveys.groups.borrow().range::<str, _>((after.map_or(Unbounded, Excluded), Unbounded))
         {
@@ -391,8 +390,14 @@ impl<H: UsageHost> Usage<H> {
     }
 
     pub(crate) fn now(&self) -> Now {
-        let runtime = self.host.runtime();
+        let runtime = &self.shard.runtime;
         Now { monotonic_ms: runtime.now().since_start().as_millis() as i64, wall_ms: runtime.wall_ms() }
+    }
+
+    /// Passes a coordinator of this shard to `look`. Returns `None` if it is loading or busy.
+    async fn look_at_groups<T>(&self, id: PartitionId, look: impl FnOnce(&Coordinator) -> T) -> Option<T> {
+        let _visit = self.groups.visit(id).await;
+        self.groups.look_at(id, look)
     }
 }
 

@@ -4,10 +4,10 @@
 use super::planner::settings;
 use super::runner::submit;
 use crate::crash_loops::{CrashLoops, unstable};
-use crate::host::BalancerHost;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::commands::BalanceCommand;
 use coreline_formats::ids::BrokerId;
+use coreline_node::Shard;
 use futures_util::future::select;
 use std::pin::pin;
 use std::time::Duration;
@@ -22,33 +22,33 @@ fn judge_of(image: &ClusterImage, subject: BrokerId) -> Option<BrokerId> {
 }
 
 /// Watches the registrations of all brokers. Never returns.
-pub(super) async fn run<H: BalancerHost>(host: &H) {
+pub(super) async fn run(shard: &Shard) {
     let mut loops = CrashLoops::default();
     loop {
-        let image = host.image();
-        let (settings, index) = (settings(host, &image), image.index);
+        let image = shard.image();
+        let (settings, index) = (settings(shard, &image), image.index);
         let mut changes = if settings.is_automatic {
-            loops.observe(&image, settings.repair_after, host.runtime().now().since_start())
+            loops.observe(&image, settings.repair_after, shard.runtime.now().since_start())
         } else {
             loops = CrashLoops::default();
             unstable(&image).map(|id| (id, false)).collect()
         };
-        changes.retain(|(id, _)| judge_of(&image, *id) == Some(host.node_id()));
+        changes.retain(|(id, _)| judge_of(&image, *id) == Some(shard.node_id()));
         let looks_again = !changes.is_empty() || unstable(&image).next().is_some();
         drop(image);
         for (broker, is_unstable) in changes {
             // Boxed, because most nodes never need it.
-            if let Err(error) = Box::pin(submit(host, BalanceCommand::Unstable(broker, is_unstable))).await {
+            if let Err(error) = Box::pin(submit(shard, BalanceCommand::Unstable(broker, is_unstable))).await {
                 tracing::debug!("failed to record whether broker {broker} is unstable; will retry: {}", error.message);
             }
         }
-        if host.image().index != index {
+        if shard.image().index != index {
             continue;
         }
         if looks_again {
-            select(pin!(host.image_changed()), pin!(host.runtime().sleep(LOOK))).await;
+            select(pin!(shard.controller.changed()), pin!(shard.runtime.sleep(LOOK))).await;
         } else {
-            host.image_changed().await;
+            shard.controller.changed().await;
         }
     }
 }

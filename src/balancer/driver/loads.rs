@@ -1,11 +1,12 @@
 //! Measures the replicas of this broker, and collects the loads of all brokers.
 
+use super::local_storage::{disks, sample};
 use super::messages::{BalancerCall, BalancerReply};
 use crate::Loads;
-use crate::host::BalancerHost;
 use crate::rates::{TopicSample, rows};
 use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_formats::protocol::replica_loads::{ReplicaLoadsRequest, ReplicaLoadsResponse};
+use coreline_node::Shard;
 use coreline_shards::ShardId;
 use futures_util::future::{Either, join_all, select};
 use std::collections::BTreeMap;
@@ -16,55 +17,55 @@ use std::time::Duration;
 const RESPONSE_WITHIN: Duration = Duration::from_secs(15);
 
 /// Returns a sample of each shard. One that does not respond is stopping, as the whole node is.
-async fn sample_all<H: BalancerHost>(host: &H) -> Vec<BTreeMap<TopicId, TopicSample>> {
-    let of_shard = async |id| match host.call_shard(id, BalancerCall::Sample).await {
+async fn sample_all(shard: &Shard) -> Vec<BTreeMap<TopicId, TopicSample>> {
+    let of_shard = async |id| match shard.call_feature(id, BalancerCall::Sample).await {
         Some(BalancerReply::Sample(topics)) => topics,
         Some(other) => unreachable!("expected a sample of replicas, got {other:?}"),
         None => BTreeMap::new(),
     };
-    let any = async |id| if id == host.id() { host.sample().await } else { of_shard(id).await };
-    join_all(ShardId::all(host.shards()).map(any)).await
+    let any = async |id| if id == shard.id { sample(shard).await } else { of_shard(id).await };
+    join_all(ShardId::all(shard.shards).map(any)).await
 }
 
 /// Returns the loads of this broker, with rates over a window.
-pub(crate) async fn measure<H: BalancerHost>(host: &H, window: Duration) -> ReplicaLoadsResponse {
-    let before = if window.is_zero() { Vec::new() } else { sample_all(host).await };
-    let begun = host.runtime().now();
-    host.runtime().sleep(window).await;
-    let (after, mut replicas) = (sample_all(host).await, Vec::new());
-    let time = host.runtime().now().since(begun);
+pub(crate) async fn measure(shard: &Shard, window: Duration) -> ReplicaLoadsResponse {
+    let before = if window.is_zero() { Vec::new() } else { sample_all(shard).await };
+    let begun = shard.runtime.now();
+    shard.runtime.sleep(window).await;
+    let (after, mut replicas) = (sample_all(shard).await, Vec::new());
+    let time = shard.runtime.now().since(begun);
     for (core, topics) in after.into_iter().enumerate() {
         for (topic, now) in topics {
             replicas.extend(rows(topic, before.get(core).and_then(|topics| topics.get(&topic)), &now, time));
-            host.runtime().yield_if_due().await;
+            shard.runtime.yield_if_due().await;
         }
     }
-    ReplicaLoadsResponse { error_code: 0, disks: host.disks().await, replicas }
+    ReplicaLoadsResponse { error_code: 0, disks: disks(shard).await, replicas }
 }
 
 /// Sends a request to another broker. Returns `None` if that fails or refuses it.
-pub(super) async fn call<H: BalancerHost>(
-    host: &H,
+pub(super) async fn call(
+    shard: &Shard,
     broker: BrokerId,
     request: &ReplicaLoadsRequest,
     within: Duration,
 ) -> Option<ReplicaLoadsResponse> {
-    let response = host.call_broker(broker, 0, request, within + RESPONSE_WITHIN).await;
-    let response = response.inspect_err(|error| tracing::debug!(target: "coreline_broker::balancer::loads", "broker {broker} did not report its load: {error}"));
+    let response = shard.call_broker(broker, 0, request, within + RESPONSE_WITHIN).await;
+    let response = response.inspect_err(|error| tracing::debug!("broker {broker} did not report its load: {error}"));
     response.ok().filter(|response| response.error_code == 0)
 }
 
 /// Returns the loads of all active brokers that respond in time.
-pub(super) async fn collect<H: BalancerHost>(host: &H, window: Duration) -> Loads {
+pub(super) async fn collect(shard: &Shard, window: Duration) -> Loads {
     let request = ReplicaLoadsRequest { window_ms: window.as_millis() as i32, disk_moves: Vec::new() };
     let of_broker = async |broker: BrokerId| {
-        if broker != host.node_id() {
-            return Some((broker, call(host, broker, &request, window).await?));
+        if broker != shard.node_id() {
+            return Some((broker, call(shard, broker, &request, window).await?));
         }
-        match select(pin!(measure(host, window)), pin!(host.runtime().sleep(window + RESPONSE_WITHIN))).await {
+        match select(pin!(measure(shard, window)), pin!(shard.runtime.sleep(window + RESPONSE_WITHIN))).await {
             Either::Left((load, _)) => Some((broker, load)),
             Either::Right(_) => None,
         }
     };
-    join_all(host.active_brokers().into_iter().map(of_broker)).await.into_iter().flatten().collect()
+    join_all(shard.active_brokers().into_iter().map(of_broker)).await.into_iter().flatten().collect()
 }

@@ -30,7 +30,7 @@ impl PlanFigures {
 
 /// The state of the balancer in numbers. Those that come from a plan are up to one interval old.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Figures {
+pub(crate) struct Figures {
     /// The number of moves by their state.
     pub moves: [(&'static str, u64); 3],
     /// The bytes that the planned moves will copy.

@@ -6,6 +6,7 @@
 //! | --- | --- |
 //! | `crash_watch` | records which brokers keep restarting |
 //! | `loads` | measures the replicas of this broker, and collects the loads of all brokers |
+//! | `local_storage` | samples the replicas and disks of this broker, and moves replicas between the disks |
 //! | `messages` | requests between the shards |
 //! | `metrics` | the figures for the metrics page |
 //! | `pacer` | adapts the rate of moves to the latency of producers |
@@ -16,6 +17,7 @@
 mod crash_watch;
 mod job_progress;
 mod loads;
+mod local_storage;
 mod messages;
 mod metrics;
 mod pacer;
@@ -23,63 +25,60 @@ mod planner;
 mod runner;
 
 pub(crate) use loads::measure;
-pub use messages::{BalancerCall, BalancerReply};
-pub use metrics::Figures;
+pub(crate) use local_storage::move_between_disks;
+pub(crate) use messages::{BalancerCall, BalancerReply};
 
-use crate::host::BalancerHost;
 use coreline_cluster::controller::commands::check_is_cluster;
 use coreline_io::TaskGroup;
+use coreline_node::Shard;
 use futures_util::future::{join3, select};
+use metrics::Figures;
 use planner::Planner;
 use std::pin::pin;
 use std::rc::Rc;
 
 /// The balancer of one shard. Lives as long as the shard.
 #[derive(Debug)]
-pub struct Balancer<H> {
-    host: Rc<H>,
+pub(crate) struct Balancer {
+    pub(crate) shard: Rc<Shard>,
     /// Only that of the last shard is used.
     planner: Rc<Planner>,
 }
 
-impl<H: BalancerHost> Balancer<H> {
+impl Balancer {
     /// Creates the balancer of a shard, which does nothing yet.
-    pub fn new(host: Rc<H>) -> Self {
-        Self { host, planner: Rc::default() }
-    }
-
-    /// Returns the shard.
-    pub fn host(&self) -> &H {
-        &self.host
+    pub(crate) fn new(shard: Rc<Shard>) -> Self {
+        Self { shard, planner: Rc::default() }
     }
 
     /// Starts its task, if this is the shard for that. Call this once.
-    pub fn start(&self) {
-        if self.host.id() != self.host.last_shard() {
+    pub(crate) fn start(&self) {
+        if self.shard.id != self.shard.last_shard() {
             return;
         }
-        let (host, planner) = (Rc::clone(&self.host), Rc::clone(&self.planner));
-        self.host.runtime().spawn(TaskGroup::Background, "balancer", async move {
-            let balancing = join3(crash_watch::run(&*host), pacer::run(&*host), runner::run(Rc::clone(&host), planner));
-            select(pin!(balancing), pin!(host.shutdown().requested())).await;
+        let (shard, planner) = (Rc::clone(&self.shard), Rc::clone(&self.planner));
+        self.shard.runtime.spawn(TaskGroup::Background, "balancer", async move {
+            let balancing =
+                join3(crash_watch::run(&shard), pacer::run(&shard), runner::run(Rc::clone(&shard), planner));
+            select(pin!(balancing), pin!(shard.shutdown.requested())).await;
         });
     }
 
     /// Returns the state of the balancer in numbers, if this shard is the one that runs it.
-    pub fn figures(&self) -> Option<Figures> {
-        let (host, image) = (self.host(), self.host.image());
-        let runs_it =
-            host.id() == host.last_shard() && coreline_cluster::singleton_tasks::runner(&image) == Some(host.node_id());
+    pub(crate) fn figures(&self) -> Option<Figures> {
+        let (shard, image) = (&self.shard, self.shard.image());
+        let runs_it = shard.id == shard.last_shard()
+            && coreline_cluster::singleton_tasks::runner(&image) == Some(shard.node_id());
         (runs_it && check_is_cluster(&image).is_ok())
             .then(|| Figures::new(&image, self.planner.figures.get(), self.planner.started.get()))
     }
 
     /// Handles a request of this shard or of another.
-    pub async fn serve(&self, call: BalancerCall) -> BalancerReply {
+    pub(crate) async fn serve(&self, call: BalancerCall) -> BalancerReply {
         match call {
-            BalancerCall::Sample => BalancerReply::Sample(self.host.sample().await),
+            BalancerCall::Sample => BalancerReply::Sample(local_storage::sample(&self.shard).await),
             BalancerCall::Describe(scope, window) => {
-                BalancerReply::Describe(Box::new(self.planner.describe(self.host(), scope, window).await))
+                BalancerReply::Describe(Box::new(self.planner.describe(&self.shard, scope, window).await))
             }
         }
     }

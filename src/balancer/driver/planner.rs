@@ -2,7 +2,6 @@
 
 use super::loads::collect;
 use super::metrics::PlanFigures;
-use crate::host::BalancerHost;
 use crate::{Goal, Loads, Memory, Plan, plan, report};
 use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_cluster::controller::{ClusterImage, CommandError};
@@ -12,6 +11,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::balance::{DescribeBalanceResponse, Scope};
 use coreline_io::sync::Semaphore;
+use coreline_node::Shard;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -45,46 +45,46 @@ impl Default for Planner {
     }
 }
 
-pub(super) fn settings<H: BalancerHost>(host: &H, image: &ClusterImage) -> BalanceSettings {
-    host.config().balance_settings(dynamic_values(image, host.node_id()))
+pub(super) fn settings(shard: &Shard, image: &ClusterImage) -> BalanceSettings {
+    shard.config.balance_settings(dynamic_values(image, shard.node_id()))
 }
 
-pub(super) fn excluded_topics<H: BalancerHost>(host: &H, image: &ClusterImage) -> Vec<String> {
-    host.config().topics_excluded_from_balancing(dynamic_values(image, host.node_id()))
+pub(super) fn excluded_topics(shard: &Shard, image: &ClusterImage) -> Vec<String> {
+    shard.config.topics_excluded_from_balancing(dynamic_values(image, shard.node_id()))
 }
 
 impl Planner {
     /// Plans with the newest metadata on a helper thread, and passes the plan to `finish` there.
-    pub(super) async fn plan<H: BalancerHost, T: Send + 'static>(
+    pub(super) async fn plan<T: Send + 'static>(
         &self,
-        host: &H,
+        shard: &Shard,
         (scope, broker): (Scope, BrokerId),
         loads: Arc<Loads>,
         finish: impl FnOnce(&ClusterImage, &Loads, Plan) -> T + Send + 'static,
     ) -> Result<T, CommandError> {
         let _turn = self.planning.acquire(1).await;
-        let (image, now) = (host.image(), host.runtime().now().since_start());
-        let settings = settings(host, &image);
+        let (image, now) = (shard.image(), shard.runtime.now().since_start());
+        let settings = settings(shard, &image);
         self.memory.borrow_mut().observe_disks(&image, &loads, settings, now);
         let goal = Goal {
-            excluded: excluded_topics(host, &image),
-            elections: ElectionSettings::of_node(host.config()),
+            excluded: excluded_topics(shard, &image),
+            elections: ElectionSettings::of_node(&shard.config),
             ..self.memory.borrow_mut().goal(&image, settings, (scope, broker), now)
         };
-        let planned = host.helpers().run(move || finish(&image, &loads, plan(&image, &loads, &goal))).await;
+        let planned = shard.helpers.run(move || finish(&image, &loads, plan(&image, &loads, &goal))).await;
         planned.map_err(|error| CommandError::new(ErrorCode::UnknownServerError, format!("planning failed: {error}")))
     }
 
     /// Measures all brokers for a while, and describes them with a plan.
-    pub(super) async fn describe<H: BalancerHost>(
+    pub(super) async fn describe(
         &self,
-        host: &H,
+        shard: &Shard,
         scope: (Scope, BrokerId),
         window: Duration,
     ) -> Result<DescribeBalanceResponse, CommandError> {
         let _turn = self.descriptions.acquire(1).await;
-        let (loads, is_automatic) = (collect(host, window).await, settings(host, &host.image()).is_automatic);
-        self.plan(host, scope, Arc::new(loads), move |image, loads, plan| report(image, loads, plan, is_automatic))
+        let (loads, is_automatic) = (collect(shard, window).await, settings(shard, &shard.image()).is_automatic);
+        self.plan(shard, scope, Arc::new(loads), move |image, loads, plan| report(image, loads, plan, is_automatic))
             .await
     }
 }

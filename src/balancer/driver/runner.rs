@@ -3,17 +3,19 @@
 
 use super::job_progress::{Task, TaskProgress, decommissioning};
 use super::loads::{call, collect};
+use super::local_storage::move_between_disks;
 use super::metrics::PlanFigures;
 use super::planner::{Planner, excluded_topics, settings};
-use crate::host::BalancerHost;
 use crate::{DiskMove, Loads, Plan, Schedule, Situation};
 use coreline_cluster::controller::balancing::DECISIONS_MAX;
 use coreline_cluster::controller::commands::{BalanceCommand, check_is_cluster};
+use coreline_cluster::controller::node_messages::QuorumCall;
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome};
 use coreline_cluster::singleton_tasks;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::balance::Scope;
 use coreline_formats::protocol::replica_loads::{DiskMoveRow, ReplicaLoadsRequest};
+use coreline_node::Shard;
 use futures_util::future::select;
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -28,8 +30,8 @@ const STEP: Duration = Duration::from_millis(250);
 /// The pause before the next round while a task cannot proceed, unless the interval is shorter.
 const RETRY: Duration = Duration::from_secs(5);
 
-struct Runner<H: BalancerHost> {
-    host: Rc<H>,
+struct Runner {
+    shard: Rc<Shard>,
     planner: Rc<Planner>,
     /// The moves that earlier rounds have not started, and the situation that they were planned for.
     waiting: Option<(Situation, Schedule)>,
@@ -38,17 +40,17 @@ struct Runner<H: BalancerHost> {
 }
 
 /// Runs the balancer whenever it has a task and this broker is the one to run it. Never returns.
-pub(super) async fn run<H: BalancerHost>(host: Rc<H>, planner: Rc<Planner>) {
-    let mut runner = Runner { host, planner, waiting: None, warnings: BTreeSet::new() };
+pub(super) async fn run(shard: Rc<Shard>, planner: Rc<Planner>) {
+    let mut runner = Runner { shard, planner, waiting: None, warnings: BTreeSet::new() };
     let mut progress: Option<TaskProgress> = None;
     loop {
         let image = runner.observe();
         if runner.has_task(&image) {
             let has_offline_disks = runner.planner.memory.borrow().has_offline_disks();
             let (situation, task) = (runner.situation(&image), Task::of(&image, has_offline_disks));
-            let interval = settings(&*runner.host, &image).interval;
+            let interval = settings(&runner.shard, &image).interval;
             progress.take_if(|progress| progress.task != task);
-            let progress = progress.get_or_insert_with(|| TaskProgress::new(runner.host.jobs(), task, interval));
+            let progress = progress.get_or_insert_with(|| TaskProgress::new(&runner.shard.jobs, task, interval));
             drop(image);
             // Boxed, because most nodes never need it.
             Box::pin(runner.round(&situation, progress)).await;
@@ -56,7 +58,7 @@ pub(super) async fn run<H: BalancerHost>(host: Rc<H>, planner: Rc<Planner>) {
             drop(image);
             (runner.waiting, progress) = (None, None);
             runner.planner.figures.take();
-            runner.host.image_changed().await;
+            runner.shard.controller.changed().await;
         }
     }
 }
@@ -67,33 +69,33 @@ fn is_busy(image: &ClusterImage) -> bool {
 }
 
 /// Has the controller carry out a command. Returns the number of its decisions.
-pub(super) async fn submit<H: BalancerHost>(host: &H, command: BalanceCommand) -> Result<usize, CommandError> {
-    let command = Command::Balance { command, at_ms: host.runtime().wall_ms(), validate_only: false };
-    match host.submit(command, None).await? {
+pub(super) async fn submit(shard: &Shard, command: BalanceCommand) -> Result<usize, CommandError> {
+    let command = Command::Balance { command, at_ms: shard.runtime.wall_ms(), validate_only: false };
+    match shard.submit(command, None).await? {
         Outcome::Decisions(decided) => decided.map(|decisions| decisions.len()),
         other => unreachable!("expected decisions, got {other:?}"),
     }
 }
 
-impl<H: BalancerHost> Runner<H> {
+impl Runner {
     fn now(&self) -> Duration {
-        self.host.runtime().now().since_start()
+        self.shard.runtime.now().since_start()
     }
 
     /// Returns the newest metadata, and lets the balancer remember what it needs of it.
     fn observe(&self) -> Arc<ClusterImage> {
-        let image = self.host.image();
+        let image = self.shard.image();
         self.planner.memory.borrow_mut().observe(&image, self.now());
         image
     }
 
     fn situation(&self, image: &ClusterImage) -> Situation {
-        Situation::of(image, settings(&*self.host, image)).excluding(excluded_topics(&*self.host, image))
+        Situation::of(image, settings(&self.shard, image)).excluding(excluded_topics(&self.shard, image))
     }
 
     fn has_task(&mut self, image: &ClusterImage) -> bool {
-        let is_automatic = settings(&*self.host, image).is_automatic;
-        if !(is_automatic || is_busy(image)) || singleton_tasks::runner(image) != Some(self.host.node_id()) {
+        let is_automatic = settings(&self.shard, image).is_automatic;
+        if !(is_automatic || is_busy(image)) || singleton_tasks::runner(image) != Some(self.shard.node_id()) {
             return false;
         }
         let checked = check_is_cluster(image);
@@ -108,16 +110,16 @@ impl<H: BalancerHost> Runner<H> {
         warnings
             .iter()
             .filter(|text| !self.warnings.contains(*text))
-            .for_each(|text| tracing::warn!(target: "coreline_broker::balancer::runner", "balancer: {text}"));
+            .for_each(|text| tracing::warn!("balancer: {text}"));
         self.warnings = warnings.into_iter().collect();
     }
 
     async fn submit(&self, command: BalanceCommand) -> Result<usize, CommandError> {
-        submit(&*self.host, command).await
+        submit(&self.shard, command).await
     }
 
     async fn round(&mut self, situation: &Situation, progress: &TaskProgress) {
-        let (interval, mut warnings) = (settings(&*self.host, &self.host.image()).interval, Vec::new());
+        let (interval, mut warnings) = (settings(&self.shard, &self.shard.image()).interval, Vec::new());
         let has_worked = self.work(situation, interval, progress, &mut warnings).await.unwrap_or_else(|error| {
             warnings.push(format!("will retry: {}", error.message));
             false
@@ -125,13 +127,13 @@ impl<H: BalancerHost> Runner<H> {
         progress.round_ends(&warnings);
         self.warn(warnings);
         if !has_worked {
-            let pause = if is_busy(&self.host.image()) { RETRY.min(interval) } else { interval };
+            let pause = if is_busy(&self.shard.image()) { RETRY.min(interval) } else { interval };
             let changes = async {
                 while self.situation(&self.observe()) == *situation {
-                    self.host.image_changed().await;
+                    self.shard.controller.changed().await;
                 }
             };
-            select(pin!(changes), pin!(self.host.runtime().sleep(pause))).await;
+            select(pin!(changes), pin!(self.shard.runtime.sleep(pause))).await;
         }
     }
 
@@ -143,7 +145,7 @@ impl<H: BalancerHost> Runner<H> {
         progress: &TaskProgress,
         warnings: &mut Vec<String>,
     ) -> Result<bool, CommandError> {
-        let (image, waiting) = (self.host.image(), self.waiting.take());
+        let (image, waiting) = (self.shard.image(), self.waiting.take());
         for broker in decommissioning(&image).filter(|broker| image.replica_count(*broker) == 0) {
             if let Err(error) = self.remove(broker).await {
                 warnings.push(format!("failed to remove broker {broker}; will retry: {}", error.message));
@@ -154,7 +156,7 @@ impl<H: BalancerHost> Runner<H> {
         if !abandoned.is_empty() {
             self.submit(BalanceCommand::Abandon(abandoned)).await?;
         }
-        let loads = Arc::new(collect(&*self.host, WINDOW.min(interval)).await);
+        let loads = Arc::new(collect(&self.shard, WINDOW.min(interval)).await);
         let mut plan = self.plan(Scope::Current, &loads).await?;
         let image = self.observe();
         if self.situation(&image) != *situation {
@@ -182,7 +184,7 @@ impl<H: BalancerHost> Runner<H> {
             }
             None if is_copying => {}
             None if image.balancing.is_running => self.submit(BalanceCommand::Finish).await.map(drop)?,
-            None if settings(&*self.host, &image).is_automatic => {
+            None if settings(&self.shard, &image).is_automatic => {
                 let reason = self.plan(Scope::Automatic, &loads).await?.reason();
                 if self.planner.memory.borrow_mut().confirms_imbalance(reason.is_some()) {
                     self.submit(BalanceCommand::Start(reason)).await?;
@@ -196,7 +198,7 @@ impl<H: BalancerHost> Runner<H> {
     async fn plan(&self, scope: Scope, loads: &Arc<Loads>) -> Result<Plan, CommandError> {
         let with_figures = |image: &ClusterImage, _: &Loads, plan: Plan| (PlanFigures::of(image, &plan), plan);
         let (figures, plan) =
-            self.planner.plan(&*self.host, (scope, BrokerId(-1)), Arc::clone(loads), with_figures).await?;
+            self.planner.plan(&self.shard, (scope, BrokerId(-1)), Arc::clone(loads), with_figures).await?;
         if scope == Scope::Current {
             self.planner.figures.set(figures);
         }
@@ -206,9 +208,9 @@ impl<H: BalancerHost> Runner<H> {
 
     /// Takes the vote from a broker without replicas, and unregisters it.
     async fn remove(&self, broker: BrokerId) -> Result<(), CommandError> {
-        let remove: Vec<u64> = self.host.image().voters.values().filter(|v| v.node == broker).map(|v| v.id).collect();
+        let remove: Vec<u64> = self.shard.image().voters.values().filter(|v| v.node == broker).map(|v| v.id).collect();
         if !remove.is_empty() {
-            self.host.remove_voters(remove).await?;
+            self.shard.controller.call_quorum(QuorumCall::ChangeVoters { add: Vec::new(), remove }).await?;
             let text =
                 format!("removed broker {broker} from the controller quorum, because it is being decommissioned");
             self.submit(BalanceCommand::Note(vec![text])).await?;
@@ -244,7 +246,7 @@ impl<H: BalancerHost> Runner<H> {
             if has_started || is_moving {
                 progress.advanced();
             }
-            self.host.runtime().sleep(STEP).await;
+            self.shard.runtime.sleep(STEP).await;
         }
     }
 
@@ -259,14 +261,14 @@ impl<H: BalancerHost> Runner<H> {
                 disk: next.disk,
             };
             let request = ReplicaLoadsRequest { window_ms: 0, disk_moves: of_broker.iter().map(row).collect() };
-            if broker == self.host.node_id() {
-                self.host.move_between_disks(&request.disk_moves);
-            } else if call(&*self.host, broker, &request, Duration::ZERO).await.is_none() {
+            if broker == self.shard.node_id() {
+                move_between_disks(&self.shard, &request.disk_moves);
+            } else if call(&self.shard, broker, &request, Duration::ZERO).await.is_none() {
                 continue;
             }
             self.planner.memory.borrow_mut().hold(of_broker.iter().map(|next| next.partition), self.now());
             let describe = |next: &DiskMove| {
-                let (name, number) = (self.host.image().partition_name(next.partition), next.disk + 1);
+                let (name, number) = (self.shard.image().partition_name(next.partition), next.disk + 1);
                 format!("moving {name} to log directory {number} of broker {broker}, because {}", next.reason)
             };
             self.submit(BalanceCommand::Note(of_broker.iter().map(describe).collect())).await?;

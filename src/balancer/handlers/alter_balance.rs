@@ -1,11 +1,11 @@
 //! AlterBalance, an API of Coreline: starts or cancels a balancing run, a decommissioning or a maintenance.
 
-use crate::host::BalancerHost;
 use coreline_cluster::controller::commands::{BalanceCommand, check_is_cluster};
 use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::balance::{Action, AlterBalanceRequest, AlterBalanceResponse};
+use coreline_node::Shard;
 use coreline_security::Rights;
 use coreline_security::acl_binding::Operation;
 
@@ -13,8 +13,8 @@ use coreline_security::acl_binding::Operation;
 const TIMEOUT_MS: i32 = 30_000;
 
 /// Handles the request.
-pub async fn handle<H: BalancerHost>(host: &H, rights: &Rights, request: AlterBalanceRequest) -> AlterBalanceResponse {
-    match alter(host, rights, request).await {
+pub(crate) async fn handle(shard: &Shard, rights: &Rights, request: AlterBalanceRequest) -> AlterBalanceResponse {
+    match alter(shard, rights, request).await {
         Ok(has_changed) => AlterBalanceResponse { has_changed, ..AlterBalanceResponse::default() },
         Err(CommandError { code, message }) => {
             AlterBalanceResponse { error_code: code.code(), error_message: Some(message), has_changed: false }
@@ -22,8 +22,8 @@ pub async fn handle<H: BalancerHost>(host: &H, rights: &Rights, request: AlterBa
     }
 }
 
-async fn alter<H: BalancerHost>(
-    host: &H,
+async fn alter(
+    shard: &Shard,
     rights: &Rights,
     AlterBalanceRequest { action, broker, validate_only }: AlterBalanceRequest,
 ) -> Result<bool, CommandError> {
@@ -39,10 +39,10 @@ async fn alter<H: BalancerHost>(
         Some(Action::EndMaintenance) => BalanceCommand::Maintenance(broker, false),
         None => return Err(CommandError::new(ErrorCode::InvalidRequest, format!("action {action} is unknown"))),
     };
-    host.catch_up(TIMEOUT_MS).await?;
-    check_is_cluster(&host.image())?;
-    let command = Command::Balance { command, at_ms: host.runtime().wall_ms(), validate_only };
-    match host.submit(command, Some(TIMEOUT_MS)).await? {
+    shard.catch_up(TIMEOUT_MS).await?;
+    check_is_cluster(&shard.image())?;
+    let command = Command::Balance { command, at_ms: shard.runtime.wall_ms(), validate_only };
+    match shard.submit(command, Some(TIMEOUT_MS)).await? {
         Outcome::Decisions(decided) => Ok(!decided?.is_empty()),
         other => unreachable!("expected decisions, got {other:?}"),
     }

@@ -2,7 +2,6 @@
 
 use super::replica_loads::window;
 use crate::driver::{Balancer, BalancerCall, BalancerReply};
-use crate::host::BalancerHost;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::balance::{DescribeBalanceRequest, DescribeBalanceResponse, Scope};
@@ -10,8 +9,8 @@ use coreline_security::Rights;
 use coreline_security::acl_binding::Operation;
 
 /// Handles the request.
-pub async fn handle<H: BalancerHost>(
-    balancer: &Balancer<H>,
+pub(crate) async fn handle(
+    balancer: &Balancer,
     rights: &Rights,
     request: DescribeBalanceRequest,
 ) -> DescribeBalanceResponse {
@@ -22,18 +21,18 @@ pub async fn handle<H: BalancerHost>(
     })
 }
 
-async fn describe<H: BalancerHost>(
-    balancer: &Balancer<H>,
+async fn describe(
+    balancer: &Balancer,
     rights: &Rights,
     DescribeBalanceRequest { scope, broker, window_ms }: DescribeBalanceRequest,
 ) -> Result<DescribeBalanceResponse, CommandError> {
     rights.check_cluster(Operation::Describe)?;
     let unknown = || CommandError::new(ErrorCode::InvalidRequest, format!("scope {scope} is unknown"));
     let (scope, window) = ((Scope::from_wire(scope).ok_or_else(unknown)?, BrokerId(broker)), window(window_ms)?);
-    let (host, call) = (balancer.host(), BalancerCall::Describe(scope, window));
-    let reply = match host.last_shard() {
-        here if here == host.id() => balancer.serve(call).await,
-        other => host.call_shard(other, call).await.ok_or_else(CommandError::stopping)?,
+    let (shard, call) = (&balancer.shard, BalancerCall::Describe(scope, window));
+    let reply = match shard.last_shard() {
+        here if here == shard.id => balancer.serve(call).await,
+        other => shard.call_feature(other, call).await.ok_or_else(CommandError::stopping)?,
     };
     match reply {
         BalancerReply::Describe(described) => *described,

@@ -1,6 +1,6 @@
 //! The APIs of the balancer, one in each file.
 
-pub mod alter_balance;
-pub mod describe_balance;
-pub mod pace_moves;
-pub mod replica_loads;
+pub(crate) mod alter_balance;
+pub(crate) mod describe_balance;
+pub(crate) mod pace_moves;
+pub(crate) mod replica_loads;

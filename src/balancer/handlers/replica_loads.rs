@@ -1,24 +1,24 @@
 //! ReplicaLoads, an API of Coreline between brokers: the disks and replicas of this broker, for the balancer.
 
-use crate::driver::measure;
-use crate::host::BalancerHost;
+use crate::driver::{measure, move_between_disks};
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::protocol::replica_loads::{ReplicaLoadsRequest, ReplicaLoadsResponse, WINDOW_MAX_MS};
+use coreline_node::Shard;
 use coreline_security::Rights;
 use coreline_security::acl_binding::Operation;
 use std::time::Duration;
 
 /// Handles the request.
-pub async fn handle<H: BalancerHost>(
-    host: &H,
+pub(crate) async fn handle(
+    shard: &Shard,
     rights: &Rights,
     ReplicaLoadsRequest { window_ms, disk_moves }: ReplicaLoadsRequest,
 ) -> ReplicaLoadsResponse {
     match rights.check_cluster(Operation::ClusterAction).and_then(|()| window(window_ms)) {
         Err(error) => ReplicaLoadsResponse { error_code: error.code.code(), ..ReplicaLoadsResponse::default() },
-        Ok(window) if disk_moves.is_empty() => measure(host, window).await,
+        Ok(window) if disk_moves.is_empty() => measure(shard, window).await,
         Ok(_) => {
-            host.move_between_disks(&disk_moves);
+            move_between_disks(shard, &disk_moves);
             ReplicaLoadsResponse::default()
         }
     }

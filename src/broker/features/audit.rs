@@ -1,10 +1,6 @@
 //! Runs the writer of the [audit log](coreline_audit), on the last shard of a broker or on a dedicated controller. It is no
-//! [`Feature`](super::Feature), because it outlasts the listeners, and because controllers have no features.
+//! [`Feature`](coreline_node::feature::Feature), because it outlasts the listeners, and because controllers have no features.
 
-use super::host::append_as_leader;
-use crate::Shard;
-use crate::controller::ControllerHandle;
-use crate::peers::{Peers, check_error};
 use bytes::Bytes;
 use coreline_audit::{AuditLog, Destination, Writer};
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome};
@@ -15,6 +11,10 @@ use coreline_formats::protocol::topic_name::AUDIT_TOPIC;
 use coreline_io::sync::oneshot;
 use coreline_io::{Runtime, TaskGroup};
 use coreline_jobs::Jobs;
+use coreline_node::Shard;
+use coreline_node::controller_handle::ControllerHandle;
+use coreline_node::cores::own_appends::append_as_leader;
+use coreline_node::peers::{Peers, check_error};
 use coreline_shards::ShardId;
 use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};

@@ -1,16 +1,5 @@
 //! Runs backups on a shard: connects [`coreline_backup`] to the shard's logs and coordinators, and to the other brokers.
 
-use super::feature_trait::{self, Feature, Waits};
-use super::host::ShardHost;
-use crate::coordinator::transactions::Transactions;
-use crate::cores::messages::FeatureMessage;
-use crate::handlers::support::request_codec::Response;
-use crate::lease::IN_DOUBT;
-use crate::metrics::{ShardReport, Steps};
-use crate::net::Close;
-use crate::net::request_memory::RequestMemory;
-use crate::security::audit;
-use crate::shard::Shard;
 use bytes::Bytes;
 use coreline_audit::{Action, Changes, Status, Verb};
 use coreline_backup::{
@@ -28,10 +17,19 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::backup::{BackupCallRequest, BackupCallResponse};
-use coreline_host::ShardCall;
 use coreline_io::within;
 use coreline_jobs::Kind;
 use coreline_monitoring::metrics::Family;
+use coreline_node::Shard;
+use coreline_node::coordinator::transactions::Transactions;
+use coreline_node::cores::messages::{FeatureMessage, ShardCall};
+use coreline_node::feature::{self, Feature, Waits};
+use coreline_node::lease::IN_DOUBT;
+use coreline_node::metrics::{ShardReport, Steps};
+use coreline_node::net::Close;
+use coreline_node::net::request_memory::RequestMemory;
+use coreline_node::requests::codec::Response;
+use coreline_node::security::audit;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;
@@ -89,14 +87,13 @@ impl ShardCall for Ask {
     }
 }
 
-pub(super) fn plug(host: &ShardHost, transactions: &Rc<Transactions>) -> Rc<dyn Feature> {
-    let shard = Rc::clone(&host.shard);
+pub(super) fn plug(shard: &Rc<Shard>, transactions: &Rc<Transactions>) -> Rc<dyn Feature> {
     let brokers = shard.store.tiers().filter(|tiers| !tiers.is_rehearsal()).map(|tiers| {
-        let logs = Logs { shard: Rc::clone(&shard), transactions: Rc::clone(transactions), tiers: Rc::clone(&tiers) };
+        let logs = Logs { shard: Rc::clone(shard), transactions: Rc::clone(transactions), tiers: Rc::clone(&tiers) };
         let worker = Worker::new(shard.runtime.clone(), Archive::new(tiers.store()), Rc::new(logs));
-        Rc::new(Brokers { shard: Rc::clone(&shard), tiers, worker })
+        Rc::new(Brokers { shard: Rc::clone(shard), tiers, worker })
     });
-    Rc::new(Backups { shard, brokers, tasks: RefCell::default(), audited: Cell::default() })
+    Rc::new(Backups { shard: Rc::clone(shard), brokers, tasks: RefCell::default(), audited: Cell::default() })
 }
 
 /// Returns the schedule, as stored for the cluster or else as in the file; `None` if backups are disabled.
@@ -194,7 +191,7 @@ impl Feature for Backups {
 
     fn handle<'a>(
         self: Rc<Self>,
-        feature_trait::Call { codec, context, .. }: feature_trait::Call<'a>,
+        feature::Call { codec, context, .. }: feature::Call<'a>,
     ) -> LocalBoxFuture<'a, Result<Response, Close>> {
         Box::pin(async move {
             let BackupCallRequest { payload } = codec.decode().await?;

@@ -4,18 +4,17 @@
 mod certificates;
 mod dynamic_stores;
 
-use super::feature_trait::Feature;
-use super::host::ShardHost;
-use crate::Shard;
-use crate::metrics::{ShardReport, Steps};
-use crate::net::request_memory::RequestMemory;
-use crate::security::password_guard::PasswordCounts;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::credential_encryption::{Census, Credential, credentials, dissenters};
 use coreline_formats::ids::BrokerId;
 use coreline_io::TaskGroup;
 use coreline_jobs::Kind;
 use coreline_monitoring::metrics::{Family, Value};
+use coreline_node::Shard;
+use coreline_node::feature::Feature;
+use coreline_node::metrics::{ShardReport, Steps};
+use coreline_node::net::request_memory::RequestMemory;
+use coreline_node::security::password_guard::PasswordCounts;
 use coreline_security::keyring::{KEY, KeyIds, OLD_KEYS};
 use futures_util::future::{LocalBoxFuture, select};
 use std::cell::Cell;
@@ -66,8 +65,8 @@ struct Credentials {
     census: Cell<Census>,
 }
 
-pub(super) fn plug(host: &Rc<ShardHost>) -> Rc<dyn Feature> {
-    Rc::new(Credentials { shard: Rc::clone(&host.shard), census: Cell::default() })
+pub(super) fn plug(shard: &Rc<Shard>) -> Rc<dyn Feature> {
+    Rc::new(Credentials { shard: Rc::clone(shard), census: Cell::default() })
 }
 
 impl Feature for Credentials {

@@ -1,14 +1,12 @@
-//! Adds up the producers that the shards remember, and switches their [throttles](crate::producer_id_throttle). The first shard decides.
+//! Adds up the producers that the shards remember, and switches their [throttles](coreline_node::producer_id_throttle). The first shard decides.
 
-use super::feature_trait::Feature;
-use super::host::ShardHost;
-use crate::Shard;
-use crate::cores::messages::FeatureMessage;
-use crate::metrics::{FeatureReport, ShardReport, Steps};
-use crate::net::request_memory::RequestMemory;
-use crate::producer_id_throttle::Askers;
-use coreline_host::{Metrics, ShardCall};
 use coreline_monitoring::metrics::{Family, Page};
+use coreline_node::Shard;
+use coreline_node::cores::messages::{FeatureMessage, ShardCall};
+use coreline_node::feature::Feature;
+use coreline_node::metrics::{FeatureReport, Metrics, ShardReport, Steps};
+use coreline_node::net::request_memory::RequestMemory;
+use coreline_node::producer_id_throttle::Askers;
 use coreline_shards::ShardId;
 use futures_util::future::LocalBoxFuture;
 use std::rc::Rc;
@@ -42,8 +40,8 @@ impl Metrics for Counts {
 
 struct ProducerLimit(Rc<Shard>);
 
-pub(super) fn plug(host: &Rc<ShardHost>) -> Rc<dyn Feature> {
-    Rc::new(ProducerLimit(Rc::clone(&host.shard)))
+pub(super) fn plug(shard: &Rc<Shard>) -> Rc<dyn Feature> {
+    Rc::new(ProducerLimit(Rc::clone(shard)))
 }
 
 impl Feature for ProducerLimit {

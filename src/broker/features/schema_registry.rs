@@ -1,11 +1,10 @@
 //! Reports the trouble of this node's schema registry, which has threads of its own, as a job.
 
-use super::feature_trait::Feature;
-use super::host::ShardHost;
-use crate::Shard;
-use crate::net::request_memory::RequestMemory;
 use coreline_io::TaskGroup;
 use coreline_jobs::Kind;
+use coreline_node::Shard;
+use coreline_node::feature::Feature;
+use coreline_node::net::request_memory::RequestMemory;
 use futures_util::future::select;
 use std::pin::pin;
 use std::rc::Rc;
@@ -13,8 +12,8 @@ use std::rc::Rc;
 /// Only the first shard of a broker does anything.
 struct SchemaRegistry(Rc<Shard>);
 
-pub(super) fn plug(host: &Rc<ShardHost>) -> Rc<dyn Feature> {
-    Rc::new(SchemaRegistry(Rc::clone(&host.shard)))
+pub(super) fn plug(shard: &Rc<Shard>) -> Rc<dyn Feature> {
+    Rc::new(SchemaRegistry(Rc::clone(shard)))
 }
 
 impl Feature for SchemaRegistry {

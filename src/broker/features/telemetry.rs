@@ -1,19 +1,19 @@
 //! Plugs in the collector of [client metrics](crate::telemetry).
 
-use super::feature_trait::{Call, Feature, Waits};
-use super::host::ShardHost;
-use crate::cores::messages::{FeatureMessage, TelemetryCall};
-use crate::handlers::support::request_codec::Response;
-use crate::metrics::{ShardReport, Steps};
-use crate::net::Close;
 use crate::telemetry::{Telemetry, describe_client_metrics, get_telemetry_subscriptions, push_telemetry};
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::protocol::ApiKey;
+use coreline_node::Shard;
+use coreline_node::cores::messages::{FeatureMessage, TelemetryCall};
+use coreline_node::feature::{Call, Feature, Waits};
+use coreline_node::metrics::{ShardReport, Steps};
+use coreline_node::net::Close;
+use coreline_node::requests::codec::Response;
 use futures_util::future::LocalBoxFuture;
 use std::rc::Rc;
 
-pub(super) fn plug(host: &Rc<ShardHost>) -> Rc<dyn Feature> {
-    Rc::new(Telemetry::new(&host.shard))
+pub(super) fn plug(shard: &Rc<Shard>) -> Rc<dyn Feature> {
+    Rc::new(Telemetry::new(shard))
 }
 
 impl Feature for Telemetry {

@@ -1,8 +1,5 @@
 //! Runs tiered storage on a shard: connects [`coreline_tiering`] to the shard's logs and to the cluster metadata.
 
-use super::feature_trait::Feature;
-use super::host::ShardHost;
-use crate::shard::Shard;
 use bytes::Bytes;
 use coreline_backup::{Archive, BackupError};
 use coreline_cluster::controller::object_store::may_have_objects;
@@ -13,6 +10,8 @@ use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId}
 use coreline_formats::log::retention::{LocalFacts, Policy};
 use coreline_io::objects::{ObjectError, SharedObjectStore};
 use coreline_io::{Monotonic, TaskGroup, within};
+use coreline_node::Shard;
+use coreline_node::feature::Feature;
 use coreline_shards::ShardId;
 use coreline_store::{Isolation, ReadError, ReadRequest, Role};
 use coreline_tiering::turns::{PIECE_BYTES, end_turn_if_due};
@@ -26,8 +25,6 @@ use std::pin::pin;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-/// The logger of its messages.
-const LOGGER: &str = "coreline_broker::tiering";
 /// How long startup waits for the object store. A node must be able to start during an outage of the store.
 const CHECK_WITHIN: Duration = Duration::from_secs(10);
 const CHECK_AGAIN_AFTER: Duration = Duration::from_secs(2);
@@ -40,8 +37,8 @@ const IDENTIFY_WITHIN_MS: i32 = 10_000;
 const ELECTION_POLLS: u32 = 200;
 const ELECTION_POLL: Duration = Duration::from_millis(5);
 
-pub(super) fn plug(host: &Rc<ShardHost>) -> Rc<dyn Feature> {
-    Rc::new(Tiering(host.shard.store.tiers()))
+pub(super) fn plug(shard: &Rc<Shard>) -> Rc<dyn Feature> {
+    Rc::new(Tiering(shard.store.tiers()))
 }
 
 struct Tiering(Option<Rc<Tiers>>);
@@ -112,7 +109,7 @@ pub(crate) async fn check_at_startup(shard: &Shard) -> Result<(), String> {
                     checked => break checked,
                 },
             };
-            tracing::warn!(target: LOGGER,
+            tracing::warn!(
                 "startup waits, because the object store may not be this cluster's; will check again: {why}"
             );
             runtime.sleep(CHECK_AGAIN_AFTER).await;
@@ -120,11 +117,11 @@ pub(crate) async fn check_at_startup(shard: &Shard) -> Result<(), String> {
     }
     match checked {
         Ok(None) if tiers.is_rehearsal() => {
-            tracing::info!(target: LOGGER, "this cluster is a rehearsal: it reads the object store, and never changes it");
+            tracing::info!("this cluster is a rehearsal: it reads the object store, and never changes it");
         }
-        Ok(None) => tracing::info!(target: LOGGER, "tiered storage is available"),
+        Ok(None) => tracing::info!("tiered storage is available"),
         Ok(Some(why)) => return Err(format!("{URL}: the object store cannot be used: {why}")),
-        Err(error) => tracing::warn!(target: LOGGER, "tiered storage is not available yet; will retry: {error}"),
+        Err(error) => tracing::warn!("tiered storage is not available yet; will retry: {error}"),
     }
     Ok(())
 }
@@ -356,7 +353,7 @@ impl LocalLogs for ShardLogs {
     fn is_short_of_space(&self) -> LocalBoxFuture<'_, bool> {
         Box::pin(async move {
             let Ok(shard) = self.shard() else { return false };
-            let disks = super::disk_usage::disks(&shard).await;
+            let disks = crate::disks::usage::disks(&shard).await;
             disks.iter().any(|(.., space)| space.free_bytes < space.size_bytes / 100 * SHORT_BELOW_PERCENT)
         })
     }

@@ -4,18 +4,17 @@
 //! The brokers of a replicated topic take turns, the lowest id first. Two moves of one partition would cancel each other, after
 //! both have held its clients.
 
-use super::feature_trait::Feature;
-use super::host::ShardHost;
-use crate::Shard;
-use crate::cores::partition_moves::run_move;
-use crate::long_work::ENTRIES_ON_CORE_MAX;
-use crate::net::request_memory::RequestMemory;
 use coreline_cluster::controller::commands::obstacle_to_move;
 use coreline_cluster::controller::topic_cores::{MAX_CORES, Step, TopicCores, has_rules, limit, next_step};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_formats::ids::TopicId;
 use coreline_io::{Monotonic, TaskGroup};
 use coreline_jobs::{Job, Kind};
+use coreline_node::Shard;
+use coreline_node::cores::partition_moves::run_move;
+use coreline_node::feature::Feature;
+use coreline_node::long_work::ENTRIES_ON_CORE_MAX;
+use coreline_node::net::request_memory::RequestMemory;
 use coreline_pacing::backoff::Backoff;
 use coreline_security::time_quota::TimeQuota;
 use futures_util::future::select;
@@ -38,8 +37,8 @@ const TURN_PATIENCE: Duration = Duration::from_secs(5);
 /// Only the first shard of a broker does anything.
 struct Mover(Rc<Shard>);
 
-pub(super) fn plug(host: &Rc<ShardHost>) -> Rc<dyn Feature> {
-    Rc::new(Mover(Rc::clone(&host.shard)))
+pub(super) fn plug(shard: &Rc<Shard>) -> Rc<dyn Feature> {
+    Rc::new(Mover(Rc::clone(shard)))
 }
 
 impl Feature for Mover {

@@ -2,13 +2,7 @@
 //! those that take space on a disk of its own that is nearly full. It also moves them off its cordoned disks, because the tools
 //! that empty a disk reassign only topics that clients see.
 
-use super::disk_usage;
-use super::feature_trait::Feature;
-use super::host::ShardHost;
-use crate::Shard;
-use crate::disks::space::DiskSpace;
-use crate::metrics::{ShardReport, Steps};
-use crate::net::request_memory::RequestMemory;
+use crate::disks::usage;
 use coreline_cluster::controller::commands::{PurgeReason, TrashEntry, stored_trash_ms};
 use coreline_cluster::controller::object_store::may_have_objects;
 use coreline_cluster::controller::{Command, CommandError, Outcome, TopicImage};
@@ -19,6 +13,11 @@ use coreline_formats::ids::PartitionId;
 use coreline_io::Monotonic;
 use coreline_jobs::{Job, Kind};
 use coreline_monitoring::metrics::{Family, Value};
+use coreline_node::Shard;
+use coreline_node::disks::space::DiskSpace;
+use coreline_node::feature::Feature;
+use coreline_node::metrics::{ShardReport, Steps};
+use coreline_node::net::request_memory::RequestMemory;
 use futures_util::future::{LocalBoxFuture, join};
 use std::cell::Cell;
 use std::cmp::Reverse;
@@ -54,14 +53,14 @@ fn min_free_percent(shard: &Shard) -> u64 {
 
 /// Returns the number and the name of each disk that is nearly full, and the bytes that it lacks.
 async fn nearly_full(shard: &Shard) -> Vec<(u16, String, u64)> {
-    let (percent, disks) = (min_free_percent(shard), disk_usage::disks(shard).await);
+    let (percent, disks) = (min_free_percent(shard), usage::disks(shard).await);
     let missing = |space: DiskSpace| (space.size_bytes / 100 * percent).saturating_sub(space.free_bytes);
     disks.into_iter().map(|(disk, name, space)| (disk, name, missing(space))).filter(|(.., bytes)| *bytes > 0).collect()
 }
 
 async fn bytes_on(shard: &Shard, topic: &TopicImage, disk: u16) -> u64 {
     let is_on_disk = |id| shard.store.several().is_none_or(|own| own.disks.disk_of(id) == Some(disk));
-    disk_usage::replicas(shard, topic, is_on_disk).await.iter().map(|(_, bytes)| bytes).sum()
+    usage::replicas(shard, topic, is_on_disk).await.iter().map(|(_, bytes)| bytes).sum()
 }
 
 /// Says why a topic would not stay in the trash if it were deleted now. `None` if it would, or would not go there at all.
@@ -105,8 +104,8 @@ struct Trash {
     evicted: Cell<u64>,
 }
 
-pub(super) fn plug(host: &Rc<ShardHost>) -> Rc<dyn Feature> {
-    Rc::new(Trash { shard: Rc::clone(&host.shard), expired: Cell::new(0), evicted: Cell::new(0) })
+pub(super) fn plug(shard: &Rc<Shard>) -> Rc<dyn Feature> {
+    Rc::new(Trash { shard: Rc::clone(shard), expired: Cell::new(0), evicted: Cell::new(0) })
 }
 
 impl Feature for Trash {
@@ -246,7 +245,7 @@ impl Trash {
         });
         let mut spare: Vec<(u64, u16)> = spare.collect();
         for (topic, _) in image.trash() {
-            for (id, bytes) in disk_usage::replicas(&self.shard, topic, is_on_cordoned).await {
+            for (id, bytes) in usage::replicas(&self.shard, topic, is_on_cordoned).await {
                 if let Some((spare_bytes, to)) = spare.iter_mut().max().filter(|(spare_bytes, _)| *spare_bytes > bytes)
                 {
                     *spare_bytes -= bytes;

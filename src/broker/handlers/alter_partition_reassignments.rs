@@ -2,8 +2,6 @@
 //! checks each partition independently.
 
 use super::support::metadata_access::MetadataAccess;
-use crate::Shard;
-use crate::net::RequestContext;
 use coreline_cluster::controller::commands::{PARTITIONS_PER_COMMAND_MAX, Reassignment};
 use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_cluster::settings::dynamic_values;
@@ -11,6 +9,8 @@ use coreline_config::ListenerId;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::codec::text;
+use coreline_node::Shard;
+use coreline_node::net::RequestContext;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::alter_partition_reassignments_response::{

@@ -1,14 +1,14 @@
 //! AlterReplicaLogDirs: requests moves of replicas between the directories of `log.dirs` (KIP-113). The shards that own
 //! them carry them out.
 
-use crate::Shard;
-use crate::disks::absolute;
-use crate::net::RequestContext;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_cluster::settings::dynamic_values;
 use coreline_config::is_same_path;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionId, PartitionIndex};
+use coreline_node::Shard;
+use coreline_node::disks::absolute;
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::alter_replica_log_dirs_response::{

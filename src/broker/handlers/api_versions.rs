@@ -1,13 +1,12 @@
 //! ApiVersions: the APIs and versions that this broker supports, from the table in `protocol/api_versions.rs` (KIP-35, KIP-511).
 
-use crate::net::Close;
-use crate::net::{ClientSoftware, RequestContext};
 use bytes::Bytes;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::features::{FEATURES, Feature, REPLICATION_VERSION};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::{Api, ApiKey, ResponseFrame, codec};
+use coreline_node::net::{ClientSoftware, Close, RequestContext};
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;

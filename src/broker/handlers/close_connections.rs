@@ -1,12 +1,13 @@
 //! CloseConnections, an API of Coreline: closes the connections of a user to this node.
 
-use crate::Shard;
-use crate::cores::messages::{Disconnect, Reply, Request};
-use crate::metrics::{Meters, disconnect_among, disconnect_on_core};
-use crate::net::RequestContext;
+use crate::metrics::{disconnect_among, disconnect_on_core};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::close_connections::{CloseConnectionsRequest, CloseConnectionsResponse};
 use coreline_io::Runtime;
+use coreline_node::Shard;
+use coreline_node::cores::messages::{Disconnect, Reply, Request};
+use coreline_node::metrics::Meters;
+use coreline_node::net::RequestContext;
 use coreline_security::acl_binding::Operation;
 use coreline_security::{Principal, Resource};
 use coreline_shards::ShardId;

@@ -1,10 +1,5 @@
 //! CompactTopic, an API of Coreline: starts the compaction of this broker's replicas of a topic, or reports how far compaction is.
 
-use crate::Shard;
-use crate::cores::messages::{PartitionReply, PartitionRequest};
-use crate::cores::partition_requests::{refused, scatter, scatter_resolved, stopping};
-use crate::cores::resolve::{enter_named, replica_of};
-use crate::net::RequestContext;
 use coreline_backup::Archive;
 use coreline_cluster::controller::TopicImage;
 use coreline_formats::error_code::ErrorCode;
@@ -18,6 +13,11 @@ use coreline_formats::protocol::topic_name::{
     parse_directory_aside,
 };
 use coreline_io::within;
+use coreline_node::Shard;
+use coreline_node::cores::messages::{PartitionReply, PartitionRequest};
+use coreline_node::cores::partition_requests::{refused, scatter, scatter_resolved, stopping};
+use coreline_node::cores::resolve::{enter_named, replica_of};
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;

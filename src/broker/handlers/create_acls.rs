@@ -4,14 +4,14 @@
 
 use super::support::acl_filters::{ANY, UNKNOWN};
 use super::support::metadata_access::MetadataAccess;
-use crate::Shard;
-use crate::net::Close;
 use coreline_cluster::controller::commands::SecurityCommand;
 use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_config::AUTHORIZER_KEY;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::codec::text;
+use coreline_node::Shard;
+use coreline_node::net::Close;
 use coreline_security::acl_binding::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind};
 use coreline_security::acl_matching::check_host;
 use coreline_security::{Acl, Principal};

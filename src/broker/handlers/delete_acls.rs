@@ -2,11 +2,11 @@
 
 use super::support::acl_filters::{UNKNOWN, filter};
 use super::support::metadata_access::MetadataAccess;
-use crate::net::Close;
 use coreline_cluster::controller::commands::SecurityCommand;
 use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
+use coreline_node::net::Close;
 use coreline_security::acl_binding::Operation;
 use coreline_security::{Acl, AclFilter};
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;

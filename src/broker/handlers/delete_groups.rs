@@ -3,9 +3,9 @@
 use super::support::coordinator_call_batching::in_rounds;
 use super::support::group_client::client;
 use super::support::response_of::response_of;
-use crate::coordinator::groups::Groups;
-use crate::net::RequestContext;
 use coreline_coordinators::groups::Request;
+use coreline_node::coordinator::groups::Groups;
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;

@@ -1,17 +1,17 @@
 //! DeleteRecords: moves the log start offset of partitions (KIP-107). Responds once the new offsets are durable on all
 //! replicas that may lead next.
 
-use crate::Shard;
-use crate::cores::messages::{PartitionReply, PartitionRequest};
-use crate::cores::partition_requests::{refused, scatter, scatter_resolved, stopping};
-use crate::cores::pauses::Pauses;
-use crate::cores::resolve::{Resolved, enter_named, led_partition};
-use crate::net::RequestContext;
 use coreline_cluster::controller::ClusterImage;
 use coreline_config::deletion::is_protected;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::Offset;
 use coreline_io::Monotonic;
+use coreline_node::Shard;
+use coreline_node::cores::messages::{PartitionReply, PartitionRequest};
+use coreline_node::cores::partition_requests::{refused, scatter, scatter_resolved, stopping};
+use coreline_node::cores::pauses::Pauses;
+use coreline_node::cores::resolve::{Resolved, enter_named, led_partition};
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_store::ReadError;

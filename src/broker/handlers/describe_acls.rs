@@ -3,9 +3,9 @@
 
 use super::support::acl_filters::{UNKNOWN, filter};
 use super::support::metadata_access::MetadataAccess;
-use crate::net::Close;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
+use coreline_node::net::Close;
 use coreline_security::Acl;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;

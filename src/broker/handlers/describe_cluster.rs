@@ -1,15 +1,15 @@
 //! DescribeCluster: the cluster's id and its brokers or, on controller listeners, its controllers (KIP-700, KIP-919).
 
 use super::metadata::{NO_OPERATIONS, cluster_operations};
-use super::support::client_view::ClientView;
 use super::support::metadata_access::MetadataAccess;
-use crate::Shard;
-use crate::advertised_brokers::AdvertisedBroker;
-use crate::net::RequestContext;
 use coreline_cluster::controller::node_messages::QuorumCall;
 use coreline_cluster::controller::voters::Voter;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
+use coreline_node::Shard;
+use coreline_node::advertised_brokers::AdvertisedBroker;
+use coreline_node::net::RequestContext;
+use coreline_node::requests::client_view::ClientView;
 use coreline_security::Rights;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;

@@ -1,12 +1,12 @@
 //! DescribeConnections, an API of Coreline: the open connections of this broker.
 
-use crate::Shard;
-use crate::cores::messages::{Reply, Request};
 use crate::metrics::core_connections;
-use crate::net::RequestContext;
 use coreline_formats::protocol::describe_connections::{
     DescribeConnectionsRequest, DescribeConnectionsResponse, LISTED_MAX,
 };
+use coreline_node::Shard;
+use coreline_node::cores::messages::{Reply, Request};
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;

@@ -1,14 +1,14 @@
 //! DescribeDiagnostics, an API of Coreline: the files of this node for `coreline debug-bundle`.
 
 use super::support::metadata_access::MetadataAccess;
-use crate::Shard;
-use crate::cores::messages::{Reply, Request};
 use crate::diagnostics::{process_files, settings_file};
 use crate::metrics::PageSource;
 use bytes::Bytes;
 use coreline_cluster::settings::dynamic_values;
 use coreline_formats::protocol::describe_diagnostics::{DescribeDiagnosticsRequest, DescribeDiagnosticsResponse};
 use coreline_io::within;
+use coreline_node::Shard;
+use coreline_node::cores::messages::{Reply, Request};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;

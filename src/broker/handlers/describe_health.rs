@@ -1,11 +1,11 @@
 //! DescribeHealth, an API of Coreline: the problems that the health checks of this broker find, and its stuck jobs.
 
-use crate::Shard;
 use crate::metrics::{Problem, problems_of_broker, stuck_jobs};
-use crate::net::RequestContext;
 use coreline_formats::protocol::describe_health::{
     DescribeHealthRequest, DescribeHealthResponse, ProblemRow, STUCK, WARNING,
 };
+use coreline_node::Shard;
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use futures_util::future::join;

@@ -1,14 +1,14 @@
 //! DescribeLatency, an API of Coreline: how long requests took in each stage, for all shards together and for each shard.
 
-use crate::Shard;
-use crate::cores::messages::{Reply, Request};
-use crate::metrics::Steps;
-use crate::net::RequestContext;
 use coreline_formats::protocol::describe_latency::{
     DescribeLatencyRequest, DescribeLatencyResponse, FlushRow, LatencyRow, SlowRow,
 };
 use coreline_io::Monotonic;
 use coreline_monitoring::latency::{Part, Row, Slow, Snapshot, Span, Stage};
+use coreline_node::Shard;
+use coreline_node::cores::messages::{Reply, Request};
+use coreline_node::metrics::Steps;
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;

@@ -1,11 +1,11 @@
 //! DescribeLoad, an API of Coreline: what each core of this broker has done since its start, and what came into topics.
 
-use crate::Shard;
-use crate::cores::messages::{Reply, Request};
-use crate::metrics::{CoreLoad, Steps, core_load};
-use crate::net::RequestContext;
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::describe_load::{DescribeLoadRequest, DescribeLoadResponse, TopicRow};
+use coreline_node::Shard;
+use coreline_node::cores::messages::{Reply, Request};
+use coreline_node::metrics::{CoreLoad, Steps, core_load};
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;

@@ -1,16 +1,16 @@
 //! DescribeLogDirs: the log directories of this node, their free space, and the sizes of the replicas in them.
 
-use crate::Shard;
-use crate::cores::pauses::Pauses;
-use crate::disks::space::{DiskSpace, disk_space};
-use crate::disks::{LogDir, Move, absolute};
-use crate::net::RequestContext;
 use coreline_cluster::disks::ALL_REPLICAS_TAG;
 use coreline_config::tiering::REMOTE_SIZE_TAG;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionId, PartitionIndex};
 use coreline_formats::protocol::ResponseFrame;
 use coreline_formats::protocol::codec::{self, text};
+use coreline_node::Shard;
+use coreline_node::cores::pauses::Pauses;
+use coreline_node::disks::space::{DiskSpace, disk_space};
+use coreline_node::disks::{LogDir, Move, absolute};
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;

@@ -1,8 +1,8 @@
 //! DescribeObjective, an API of Coreline: whether this broker meets its latency objective, and which clients it throttles.
 
-use crate::Shard;
-use crate::net::RequestContext;
 use coreline_formats::protocol::describe_objective::{DescribeObjectiveRequest, DescribeObjectiveResponse};
+use coreline_node::Shard;
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 

@@ -1,15 +1,15 @@
 //! DescribeProducers: the active idempotent producers of partitions (KIP-664).
 
 use super::support::repeated_names::NamedPartitions;
-use crate::Shard;
-use crate::cores::messages::{PartitionReply, PartitionRequest};
-use crate::cores::partition_requests::{refused, scatter_resolved, stopping};
-use crate::cores::pauses::Pauses;
-use crate::cores::resolve::{by_name, enter_named, replica_of};
-use crate::net::RequestContext;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::topic_name;
+use coreline_node::Shard;
+use coreline_node::cores::messages::{PartitionReply, PartitionRequest};
+use coreline_node::cores::partition_requests::{refused, scatter_resolved, stopping};
+use coreline_node::cores::pauses::Pauses;
+use coreline_node::cores::resolve::{by_name, enter_named, replica_of};
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_store::{ProducerInfo, ReadError};

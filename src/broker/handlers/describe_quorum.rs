@@ -2,10 +2,10 @@
 //! a cluster of its own describes itself.
 
 use super::support::metadata_access::MetadataAccess;
-use crate::controller::meta_properties;
 use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::node_messages::{Follower, QuorumCall, QuorumState};
 use coreline_cluster::controller::voters::{Voter, first_voter_id};
+use coreline_controller::meta_properties;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_security::acl_binding::Operation;

@@ -1,14 +1,14 @@
 //! DescribeTopicPartitions: topics in pages, sorted by name (KIP-966). Lists of all topics leave out those that the
 //! client may not describe.
 
-use super::support::client_view::ClientView;
-use crate::Shard;
-use crate::net::RequestContext;
 use coreline_cluster::controller::TopicImage;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::log::local_schema_logs::is_local_log;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::topic_name;
+use coreline_node::Shard;
+use coreline_node::net::RequestContext;
+use coreline_node::requests::client_view::ClientView;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::describe_topic_partitions_request::TopicRequest;

@@ -1,14 +1,15 @@
 //! DescribeTraffic, an API of Coreline: the load of this broker by client, user, topic, core and disk.
 
-use crate::Shard;
-use crate::cores::messages::{Reply, Request};
-use crate::metrics::{CoreTraffic, LISTED_CLIENTS_MAX, Steps, core_traffic, signed};
-use crate::net::RequestContext;
+use crate::metrics::{LISTED_CLIENTS_MAX, core_traffic};
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::describe_traffic::{
     ClientRow, DescribeTrafficRequest, DescribeTrafficResponse, DiskTotals, RatesRow, TopicTotals,
 };
 use coreline_monitoring::traffic::{ClientKey, Rates, Summary};
+use coreline_node::Shard;
+use coreline_node::cores::messages::{Reply, Request};
+use coreline_node::metrics::{CoreTraffic, Steps, signed};
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;

@@ -1,14 +1,14 @@
 //! DiscardUnreadable, an API of Coreline: deletes the records of a group or transactional id that cannot be decoded. All
 //! coordinators of this node are asked, because such a record may be in any partition.
 
-use crate::coordinator::groups::Groups;
-use crate::coordinator::transactions::Transactions;
-use crate::net::RequestContext;
 use coreline_coordinators::coordinator::Client;
 use coreline_coordinators::unreadable::Discard;
 use coreline_coordinators::{groups, transactions};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::discard_unreadable::{DiscardUnreadableRequest, DiscardUnreadableResponse};
+use coreline_node::coordinator::groups::Groups;
+use coreline_node::coordinator::transactions::Transactions;
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use std::rc::Rc;

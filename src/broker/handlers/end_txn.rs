@@ -4,11 +4,11 @@
 use super::init_producer_id::{ProducerIds, call_with_new_id};
 use super::support::response_of::response_of;
 use super::support::transaction_client::{check, fenced_since};
-use crate::coordinator::transactions::Transactions;
-use crate::net::RequestContext;
 use coreline_coordinators::transactions::{Producer, Request};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{ProducerEpoch, ProducerId};
+use coreline_node::coordinator::transactions::Transactions;
+use coreline_node::net::RequestContext;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse};
 use std::rc::Rc;

@@ -2,16 +2,16 @@
 //! `__consumer_offsets` or `__transaction_state` that holds the group or id, and any broker knows it. There are no
 //! share coordinators (key type 2): the coordinator of a share group also stores the state of its partitions.
 
-use super::support::client_view::ClientView;
 use super::support::internal_topics::ensure;
-use crate::Shard;
-use crate::coordinator::groups::{Groups, offsets_topic};
-use crate::coordinator::transactions::{Transactions, state_topic};
-use crate::cores::pauses::Pauses;
-use crate::net::RequestContext;
 use coreline_cluster::controller::TopicImage;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
+use coreline_node::Shard;
+use coreline_node::coordinator::groups::{Groups, offsets_topic};
+use coreline_node::coordinator::transactions::{Transactions, state_topic};
+use coreline_node::cores::pauses::Pauses;
+use coreline_node::net::RequestContext;
+use coreline_node::requests::client_view::ClientView;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;

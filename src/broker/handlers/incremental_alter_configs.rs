@@ -97,7 +97,7 @@ pub(super) async fn commit(
     };
     // A broker that has just been cut off goes on dropping the group's records until its lease ends.
     if must_reach_all && submitted.is_ok() && node.image().brokers.keys().any(|id| *id != node.node_id()) {
-        node.runtime.sleep(crate::lease::duration(node.config)).await;
+        node.runtime.sleep(coreline_node::lease::duration(node.config)).await;
     }
     let mut results = submitted.map(Vec::into_iter);
     let outcome = |change: Result<ConfigChange, CommandError>| {

@@ -3,10 +3,6 @@
 
 use super::support::response_of::response_of;
 use super::support::transaction_client::{check, fenced_since};
-use crate::Shard;
-use crate::coordinator::transactions::Transactions;
-use crate::net::RequestContext;
-use crate::security::audit;
 use coreline_audit::{Action, Changes, Status, Verb};
 use coreline_cluster::controller::commands::PRODUCER_ID_BLOCK;
 use coreline_cluster::controller::{Command, Outcome};
@@ -16,6 +12,10 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{ProducerEpoch, ProducerId};
 use coreline_io::TaskGroup;
 use coreline_io::sync::Notify;
+use coreline_node::Shard;
+use coreline_node::coordinator::transactions::Transactions;
+use coreline_node::net::RequestContext;
+use coreline_node::security::audit;
 use coreline_security::acl_binding::{Operation, ResourceKind};
 use coreline_security::{Resource, Rights};
 use futures_util::future::{Either, select};

@@ -2,9 +2,9 @@
 
 use super::support::group_client::{check, client};
 use super::support::response_of::response_of;
-use crate::coordinator::groups::Groups;
-use crate::net::RequestContext;
 use coreline_coordinators::groups::Request;
+use coreline_node::coordinator::groups::Groups;
+use coreline_node::net::RequestContext;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};

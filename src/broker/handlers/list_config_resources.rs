@@ -1,10 +1,10 @@
 //! ListConfigResources: the names of all resources that have a configuration (KIP-1142).
 
 use super::support::config_resources::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
-use crate::Shard;
-use crate::net::RequestContext;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
+use coreline_node::Shard;
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::list_config_resources_response::ConfigResource;

@@ -2,13 +2,13 @@
 //! requests are served in between.
 
 use super::support::group_client::client;
-use crate::coordinator::groups::Groups;
-use crate::net::RequestContext;
 use coreline_coordinators::coordinator::ListPart;
 use coreline_coordinators::groups::{Request, Response};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::ResponseFrame;
 use coreline_formats::protocol::codec::{self, LastArray};
+use coreline_node::coordinator::groups::Groups;
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::{ListGroupsRequest, ListGroupsResponse};

@@ -1,12 +1,14 @@
 //! ListOffsets: finds the first offset, the last offset, the offset of a timestamp, or the offset of the largest timestamp.
 
-use crate::Shard;
-use crate::cores::messages::{OffsetLookup, PartitionReply, PartitionRequest};
-use crate::cores::partition_requests::{scatter, stopping};
-use crate::cores::pauses::Pauses;
-use crate::cores::resolve::{Find, by_name, check_complete, enter_named, known_epoch, led_partition, replica_of};
-use crate::net::RequestContext;
 use coreline_formats::error_code::ErrorCode;
+use coreline_node::Shard;
+use coreline_node::cores::messages::{OffsetLookup, PartitionReply, PartitionRequest};
+use coreline_node::cores::partition_requests::{scatter, stopping};
+use coreline_node::cores::pauses::Pauses;
+use coreline_node::cores::resolve::{
+    Find, by_name, check_complete, enter_named, known_epoch, led_partition, replica_of,
+};
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_store::{Isolation, OffsetFound, OffsetQuery};

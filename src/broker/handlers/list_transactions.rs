@@ -1,8 +1,6 @@
 //! ListTransactions: the transactional ids of all coordinators on this node that match the filters and that the client
 //! may describe (KIP-664). There may be thousands, so other requests are served in between.
 
-use crate::coordinator::transactions::Transactions;
-use crate::net::RequestContext;
 use coreline_coordinators::coordinator::{Client, ListPart};
 use coreline_coordinators::transactions::queries::{Filters, Listed};
 use coreline_coordinators::transactions::transaction::State;
@@ -12,6 +10,8 @@ use coreline_formats::ids::ProducerId;
 use coreline_formats::pattern::Pattern;
 use coreline_formats::protocol::ResponseFrame;
 use coreline_formats::protocol::codec::{self, LastArray, text};
+use coreline_node::coordinator::transactions::Transactions;
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::list_transactions_response::TransactionState;

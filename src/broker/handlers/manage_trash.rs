@@ -1,8 +1,6 @@
 //! ManageTrash, an API of Coreline: lists the topics in the trash, brings them back, or deletes them permanently.
 
 use super::support::metadata_access::MetadataAccess;
-use crate::Shard;
-use crate::cores::pauses::Pauses;
 use crate::features::trash::lacks_room;
 use coreline_cluster::controller::commands::{PurgeReason, TrashEntry, UndeleteChanges};
 use coreline_cluster::controller::trash::Trashed;
@@ -16,6 +14,8 @@ use coreline_formats::protocol::manage_trash::{
     CHECK_ROOM, LIST, ManageTrashRequest, ManageTrashResponse, PURGE, REPLACE, TrashedTopic, UNDELETE,
 };
 use coreline_formats::protocol::topic_name::beginning;
+use coreline_node::Shard;
+use coreline_node::cores::pauses::Pauses;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use std::collections::BTreeSet;

@@ -2,11 +2,7 @@
 //! and the client's rights allow that. Clients do not learn whether topics exist that they may not describe. There may be a
 //! million partitions, so other requests are served in between.
 
-use super::support::client_view::ClientView;
 use super::support::missing_topics::MissingTopics;
-use crate::Shard;
-use crate::cores::pauses::Pauses;
-use crate::net::{Close, RequestContext};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_cluster::settings::cluster_values;
 use coreline_formats::error_code::ErrorCode;
@@ -15,6 +11,10 @@ use coreline_formats::log::local_schema_logs::is_local_log;
 use coreline_formats::protocol::codec::{LastArray, text};
 use coreline_formats::protocol::{ResponseFrame, topic_name};
 use coreline_io::Runtime;
+use coreline_node::Shard;
+use coreline_node::cores::pauses::Pauses;
+use coreline_node::net::{Close, RequestContext};
+use coreline_node::requests::client_view::ClientView;
 use coreline_security::acl_binding::Operation;
 use coreline_security::{Resource, Rights};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;

@@ -1,8 +1,8 @@
-//! One file for each API; `support` has what they share. [`Handlers`] passes each request of a connection to the handler of its API.
+//! One file for each API; `support` has what they share. [`Apis`] passes each request to the handler of its API.
 //!
 //! A handler is `async fn handle(shard, context, request) -> response`, with the codec's types on both sides; without
-//! `async` if it never waits. Its errors are Kafka's codes in the response. Produce and Fetch are structs: they carry
-//! records and keep state between requests. [`unsupported_groups`] refuses the requests that Kafka's brokers send to
+//! `async` if it never waits. Its errors are Kafka's codes in the response. Produce and Fetch are in
+//! `coreline_node`. [`unsupported_groups`] refuses the requests that Kafka's brokers send to
 //! their share coordinators.
 //!
 //! Handlers of the cluster's metadata take `MetadataAccess` instead of the shard. Controllers serve them, too, by the
@@ -13,7 +13,7 @@
 //!
 //! The handlers of features, such as mirrors and share groups, are in their crates: see `features`.
 //!
-//! To add an API: a row in that table, a file here, an arm in `Handlers::handle_decoded`, its key, name and versions in
+//! To add an API: a row in that table, a file here, an arm in `Apis::handle_decoded`, its key, name and versions in
 //! `protocol/api_versions.rs`, the shape of its requests in `protocol/schema.rs` or a file of `protocol/schema`, and an
 //! arm in `protocol/fuzz.rs`. If it changes something without a command of the controller, wrap it in `context.audited`.
 
@@ -65,7 +65,6 @@ mod discard_unreadable;
 mod elect_leaders;
 mod end_txn;
 mod expire_delegation_token;
-mod fetch;
 mod find_coordinator;
 mod heartbeat;
 mod incremental_alter_configs;
@@ -84,10 +83,8 @@ mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
-mod produce;
 mod remove_raft_voter;
 mod renew_delegation_token;
-mod replica_fetch;
 mod sasl_authenticate;
 mod sasl_handshake;
 mod self_test;
@@ -104,148 +101,135 @@ mod unregister_controller;
 mod update_features;
 mod write_txn_markers;
 
-use crate::Shard;
-use crate::coordinator::groups::{self, Groups};
-use crate::coordinator::transactions::{self, Transactions};
-use crate::cores::messages::Event;
-use crate::cores::remote_appends;
-use crate::features::{Call, Feature, Features, Waits};
-use crate::metrics::{PageSource, ShardReport, Steps, gather};
-use crate::net::request_memory::{RequestMemory, Reservation};
-use crate::net::timeline::RequestTimeline;
-use crate::net::{Close, Handled, RequestContext, Responded, Service, Session, TimedResponse};
-use crate::replication::Replication;
+use crate::metrics::{PageSource, gather};
 use crate::self_test::SelfTests;
 use bytes::{Bytes, BytesMut};
-use coreline_audit::Recorder;
-use coreline_cluster::controller::ClusterImage;
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::ids::PartitionId;
-use coreline_formats::protocol::fetch_session::MovedSession;
 use coreline_formats::protocol::{ApiKey, ResponseFrame, unsupported_groups};
-use coreline_monitoring::latency::Stage;
+use coreline_node::Shard;
+use coreline_node::coordinator::groups::Groups;
+use coreline_node::coordinator::transactions::Transactions;
+use coreline_node::dispatch::{Coordinators, Dispatcher, OtherApis};
+use coreline_node::feature::{Call, Feature, Features};
+use coreline_node::metrics::{ShardReport, Steps};
+use coreline_node::net::request_memory::{RequestMemory, Reservation};
+use coreline_node::net::timeline::RequestTimeline;
+use coreline_node::net::{Close, Handled, RequestContext};
+use coreline_node::replication::Replication;
+use coreline_node::requests::codec::Codec;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
-use coreline_shards::ShardId;
-use fetch::FetchHandler;
 use futures_util::future::LocalBoxFuture;
 use init_producer_id::ProducerIds;
-use produce::ProduceHandler;
-use std::cell::RefCell;
 use std::rc::Rc;
 use support::metadata_access::MetadataAccess;
 use support::missing_topics::MissingTopics;
-use support::request_codec::Codec;
-use support::slow_decoding::HeavyRequests;
 
-/// Handles the requests of one shard, and keeps state between them. Lives as long as the shard.
+/// All that handles the requests of one shard. Lives as long as the shard.
 #[derive(Debug)]
 pub(crate) struct Handlers {
-    shard: Rc<Shard>,
-    fetch: FetchHandler,
-    produce: ProduceHandler,
-    producer_ids: Rc<ProducerIds>,
-    missing_topics: Rc<MissingTopics>,
-    groups: Rc<Groups>,
-    transactions: Rc<Transactions>,
-    heavy: HeavyRequests,
-    replication: Rc<Replication>,
-    features: Features,
-    self_tests: SelfTests,
-    metrics_page: PageSource,
+    pub(crate) dispatcher: Rc<Dispatcher>,
+    apis: Rc<Apis>,
 }
 
 impl Handlers {
     /// Creates the handlers of a shard. Call this once per shard: the handlers subscribe to events of the store.
     pub(crate) fn new(shard: Rc<Shard>) -> Rc<Self> {
-        let fetch = FetchHandler::new(Rc::clone(&shard));
-        let groups = groups::start(&shard);
-        let transactions = transactions::start(&shard);
-        let replication = Replication::start(&shard);
-        Rc::new(Self {
-            features: Features::start(&shard, &groups, &transactions),
-            fetch,
-            produce: ProduceHandler::new(Rc::clone(&shard), Rc::clone(&transactions)),
-            producer_ids: Rc::default(),
-            missing_topics: Rc::default(),
-            groups,
-            transactions,
-            heavy: HeavyRequests::default(),
-            replication,
-            self_tests: SelfTests::default(),
-            metrics_page: PageSource::default(),
-            shard,
-        })
+        let (dispatcher, apis) = Dispatcher::start(Rc::clone(&shard), |coordinators| {
+            let features = Rc::new(crate::features::start(&shard, coordinators));
+            let Coordinators { groups, transactions } = coordinators.clone();
+            let apis = Apis {
+                shard,
+                groups,
+                transactions,
+                features: Rc::clone(&features),
+                producer_ids: Rc::default(),
+                missing_topics: Rc::default(),
+                self_tests: SelfTests::default(),
+                metrics_page: PageSource::default(),
+            };
+            (features, apis)
+        });
+        Rc::new(Self { dispatcher, apis })
     }
 
     /// Returns the shard.
     pub(crate) fn shard(&self) -> &Rc<Shard> {
-        &self.shard
+        &self.dispatcher.shard
     }
 
     /// Returns the replication of the shard.
     pub(crate) fn replication(&self) -> &Replication {
-        &self.replication
+        &self.dispatcher.replication
     }
 
     /// Returns the features of the shard.
     pub(crate) fn features(&self) -> &Features {
-        &self.features
+        &self.dispatcher.features
     }
 
     /// Returns the self-tests of the node. Only the last shard runs them.
     pub(crate) fn self_tests(&self) -> &SelfTests {
-        &self.self_tests
+        &self.apis.self_tests
     }
 
     /// Returns the source of the node's metrics. Only that of shard 0 has a page.
     pub(crate) fn metrics_page(&self) -> &PageSource {
-        &self.metrics_page
+        &self.apis.metrics_page
     }
 
     /// Gets ready for clients, whose requests take their memory from `requests`. Call this before the first connection is accepted.
     pub(crate) fn begin_serving(&self, requests: &RequestMemory) {
-        self.producer_ids.allocate_ahead(&self.shard);
-        self.features.all().for_each(|feature| Rc::clone(feature).begin_serving(requests));
-    }
-
-    /// Wakes the fetches that wait for records of a partition which has moved to another shard, and tells the features.
-    pub(crate) fn partition_left(&self, id: PartitionId) {
-        self.features.all().for_each(|feature| feature.partition_left(id));
-        self.fetch.partition_left(id);
+        self.apis.producer_ids.allocate_ahead(self.shard());
+        self.features().all().for_each(|feature| Rc::clone(feature).begin_serving(requests));
     }
 
     /// Gathers this shard's report for a scrape, in short steps.
     pub(crate) async fn report(&self) -> ShardReport {
-        let steps = Steps::begin(&self.shard.runtime, &self.shard.meters.longest_scrape_step);
+        let Apis { shard, groups, transactions, .. } = &*self.apis;
+        let steps = Steps::begin(&shard.runtime, &shard.meters.longest_scrape_step);
         let pause = async || steps.pause().await;
-        let mut stats = support::report::handler_stats(&self.fetch, &self.groups, &self.transactions, &pause).await;
-        stats.lags = self.replication.report(&pause).await;
-        let mut report = gather(&self.shard, stats, &pause).await;
-        for feature in self.features.all() {
+        let mut stats = support::report::handler_stats(&self.dispatcher.fetch, groups, transactions, &pause).await;
+        stats.lags = self.replication().report(&pause).await;
+        let mut report = gather(shard, stats, &pause).await;
+        for feature in self.features().all() {
             feature.report(&mut report, &steps).await;
         }
         report
     }
+}
 
-    /// Handles an event of another shard.
-    pub(crate) fn on_event(&self, from: ShardId, event: Event) {
-        match event {
-            Event::Watch { id, partitions } => self.fetch.watches().on_watch(from, id, &partitions),
-            Event::Unwatch { id } => self.fetch.watches().on_unwatch(from, id),
-            Event::WatchFired { id } => self.fetch.watches().on_fired(from, id),
-            Event::Append { id, request, quota } => remote_appends::serve(&self.shard, from, id, *request, &quota),
-            Event::Committed { id } => self.produce.remote_appends.on_committed(id),
-            Event::Appended { id, reply, is_committed } => {
-                self.produce.remote_appends.on_appended(id, *reply, is_committed);
-            }
-            Event::Group(message) => self.groups.on_message(from, message),
-            Event::Transaction(message) => self.transactions.on_message(from, message),
-            Event::Feature(event) => self.features.taking(&event).on_event(from, event),
-            Event::Connection(_) => unreachable!("the listener takes over connections"),
-        }
+/// What the handlers of this folder keep between requests.
+#[derive(Debug)]
+struct Apis {
+    shard: Rc<Shard>,
+    groups: Rc<Groups>,
+    transactions: Rc<Transactions>,
+    features: Rc<Features>,
+    producer_ids: Rc<ProducerIds>,
+    missing_topics: Rc<MissingTopics>,
+    self_tests: SelfTests,
+    metrics_page: PageSource,
+}
+
+impl OtherApis for Apis {
+    fn handle<'a>(
+        &'a self,
+        context: &'a RequestContext,
+        body: Bytes,
+        memory: &'a Reservation,
+        timeline: &'a RequestTimeline,
+        feature: Option<&'a Rc<dyn Feature>>,
+    ) -> LocalBoxFuture<'a, Result<ResponseFrame, Close>> {
+        Box::pin(self.handle_decoded(context, body, memory, timeline, feature))
     }
 
+    fn commit_offsets(&self, context: RequestContext, body: BytesMut) -> LocalBoxFuture<'_, Result<Handled, Close>> {
+        Box::pin(offset_commit::handle(&self.groups, context, body))
+    }
+}
+
+impl Apis {
     /// Handles every API except Fetch, and Produce and OffsetCommit, whose responses may be pending.
     async fn handle_decoded(
         &self,
@@ -515,95 +499,6 @@ impl Handlers {
             }
         };
         Ok(call.finish(response?).await)
-    }
-}
-
-impl Service for Handlers {
-    type SessionState = Vec<MovedSession>;
-
-    fn remove_session_state(&self, session: &Session) -> Self::SessionState {
-        self.fetch.remove_sessions(&session.fetch_sessions)
-    }
-
-    fn insert_session_state(&self, state: Self::SessionState) {
-        self.fetch.insert_sessions(state);
-    }
-
-    fn look<T>(&self, read: impl FnOnce(&ClusterImage) -> T) -> T {
-        self.shard.controller.look(read)
-    }
-
-    fn audit(&self) -> Option<&Recorder> {
-        self.shard.audit.as_ref()
-    }
-
-    fn end_waits(&self) {
-        self.fetch.watches().end_waits();
-        self.features.all().for_each(|feature| feature.end_waits());
-    }
-
-    fn end_session(&self, session: &Session) {
-        self.features.all().for_each(|feature| feature.end_session(session));
-    }
-
-    async fn responded(&self, session: &RefCell<Session>, responded: Responded) {
-        for feature in self.features.all() {
-            let told = feature.responded(&mut session.borrow_mut(), responded);
-            if let Some(told) = told {
-                told.await;
-            }
-        }
-    }
-
-    async fn handle(
-        &self,
-        context: RequestContext,
-        body: BytesMut,
-        memory: &mut Reservation,
-    ) -> Result<Handled, Close> {
-        match context.request.api.key {
-            ApiKey::Produce => return self.produce.handle(context, body, memory).await,
-            ApiKey::OffsetCommit => return offset_commit::handle(&self.groups, context, body).await,
-            ApiKey::ReplicaFetch => return replica_fetch::handle(&self.replication, context, body.freeze()),
-            ApiKey::Forward => {
-                let listener = self.shard.config.registered_listener;
-                let mut response = support::forward::handle(self, listener, context, body.freeze(), memory).await?;
-                response.timeline.mark_now(Stage::Wait, || self.shard.runtime.now().nanos);
-                return Ok(Handled::Ready(response));
-            }
-            _ => {}
-        }
-        let api = context.request.api.key;
-        let (feature, waits) = match api {
-            // The first waits for records, and the others for the other members of the group.
-            ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup => (None, Waits::Minutes),
-            ApiKey::SelfTest => (None, Waits::Seconds),
-            _ => self.features.serving(api).map_or((None, Waits::No), |(feature, waits)| (Some(feature), waits)),
-        };
-        // A fetch records its stages itself.
-        let stage = if waits == Waits::No || api == ApiKey::Fetch { Stage::Handle } else { Stage::Wait };
-        if waits == Waits::Minutes {
-            memory.release();
-        }
-        let timeline = RequestTimeline::new(context.timeline, stage, context.client());
-        // Boxed: the futures of the handlers are large, and a connection is idle most of the time.
-        let bytes = body.len();
-        let handler: LocalBoxFuture<'_, _> = match api {
-            // Its future is much smaller than that for all others.
-            ApiKey::Fetch => Box::pin(async {
-                let fetch =
-                    Codec::new(&self.shard, &context.request, body.freeze(), &timeline).decode_untimed().await?;
-                self.fetch.handle(&context, fetch, memory, &timeline).await
-            }),
-            _ => Box::pin(self.handle_decoded(&context, body.freeze(), memory, &timeline, feature)),
-        };
-        let handling = self.shard.current_request.run(&timeline, handler);
-        let handling = timeline.named(&self.shard.runtime, api, handling);
-        let frame = match HeavyRequests::is_heavy(bytes) {
-            false => handling.await?,
-            true => Box::pin(self.heavy.run_sized(&self.shard.runtime, bytes, waits != Waits::No, handling)).await?,
-        };
-        Ok(Handled::Ready(TimedResponse { frame, timeline: timeline.get() }))
     }
 }
 

@@ -1,12 +1,12 @@
 //! MovePartition, an API of Coreline: lists the cores of this node's partitions, and moves a partition to another core.
 
-use crate::Shard;
-use crate::cores::partition_moves::move_partition;
-use crate::net::RequestContext;
 use coreline_cluster::controller::{ClusterImage, CommandError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionId, PartitionIndex};
 use coreline_formats::protocol::move_partition::{MovePartitionRequest, MovePartitionResponse, PlacedPartition};
+use coreline_node::Shard;
+use coreline_node::cores::partition_moves::move_partition;
+use coreline_node::net::RequestContext;
 use coreline_security::acl_binding::Operation;
 use std::rc::Rc;
 

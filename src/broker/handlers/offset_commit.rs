@@ -4,10 +4,6 @@
 
 use super::support::group_client::{client, record_shard};
 use super::support::response_of::response_of;
-use crate::coordinator::PendingCall;
-use crate::coordinator::groups::{GroupKind, Groups};
-use crate::net::{Close, Handled, RequestContext, TimedResponse};
-use crate::security::audit;
 use bytes::BytesMut;
 use coreline_audit::OffsetReset;
 use coreline_cluster::controller::ClusterImage;
@@ -16,6 +12,10 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::{OFFSETS_BY_TOPIC_ID, codec};
 use coreline_monitoring::latency::{Stage, Timeline};
+use coreline_node::coordinator::PendingCall;
+use coreline_node::coordinator::groups::{GroupKind, Groups};
+use coreline_node::net::{Close, Handled, RequestContext, TimedResponse};
+use coreline_node::security::audit;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;

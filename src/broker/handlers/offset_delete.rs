@@ -3,11 +3,11 @@
 
 use super::support::group_client::{check, client};
 use super::support::response_of::response_of;
-use crate::coordinator::groups::Groups;
-use crate::net::RequestContext;
 use coreline_cluster::controller::ClusterImage;
 use coreline_coordinators::groups::Request;
 use coreline_formats::error_code::ErrorCode;
+use coreline_node::coordinator::groups::Groups;
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::offset_delete_request::OffsetDeleteRequestPartition;

@@ -1,14 +1,14 @@
 //! OffsetForLeaderEpoch: the end offset of a leader epoch. With it a consumer detects that its records were truncated (KIP-101,
 //! KIP-320).
 
-use crate::Shard;
-use crate::cores::messages::{EpochEndLookup, PartitionReply, PartitionRequest};
-use crate::cores::partition_requests::{refused, scatter_resolved, stopping};
-use crate::cores::pauses::Pauses;
-use crate::cores::resolve::{by_name, check_complete, enter_named, known_epoch, led_partition};
-use crate::net::RequestContext;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset};
+use coreline_node::Shard;
+use coreline_node::cores::messages::{EpochEndLookup, PartitionReply, PartitionRequest};
+use coreline_node::cores::partition_requests::{refused, scatter_resolved, stopping};
+use coreline_node::cores::pauses::Pauses;
+use coreline_node::cores::resolve::{by_name, check_complete, enter_named, known_epoch, led_partition};
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_store::EpochEnd;

@@ -1,11 +1,11 @@
 //! SelfTest, an API of Coreline: measures a disk of this broker, or the network path to another broker.
 
-use crate::Shard;
-use crate::cores::messages::{Reply, Request};
-use crate::net::RequestContext;
 use crate::self_test::{SelfTests, directories};
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::protocol::self_test::{DURATION_MAX_MS, SelfTestRequest, SelfTestResponse, Step};
+use coreline_node::Shard;
+use coreline_node::cores::messages::{Reply, Request};
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;

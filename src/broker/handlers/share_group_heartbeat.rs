@@ -2,12 +2,12 @@
 
 use super::support::group_client::{client, record_shard};
 use super::support::response_of::response_of;
-use crate::coordinator::groups::{Groups, require_feature};
-use crate::net::RequestContext;
 use coreline_cluster::controller::features::SHARE_VERSION;
 use coreline_coordinators::groups::Request;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::protocol::codec::text;
+use coreline_node::coordinator::groups::{Groups, require_feature};
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};

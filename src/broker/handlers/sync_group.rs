@@ -2,10 +2,10 @@
 
 use super::support::group_client::{check, client, unless_gone};
 use super::support::response_of::response_of;
-use crate::coordinator::groups::Groups;
-use crate::net::RequestContext;
 use coreline_coordinators::groups::Request;
 use coreline_formats::error_code::ErrorCode;
+use coreline_node::coordinator::groups::Groups;
+use coreline_node::net::RequestContext;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use std::rc::Rc;

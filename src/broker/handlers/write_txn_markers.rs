@@ -1,16 +1,16 @@
 //! WriteTxnMarkers: writes transaction markers into partitions. Coordinators of other nodes send this request, and tools that end
 //! a hanging transaction (KIP-664).
 
-use crate::Shard;
-use crate::coordinator::transactions::trashed_topics::deleted_since;
-use crate::cores::resolve::led_partition;
-use crate::cores::txn_markers::write_markers;
-use crate::net::RequestContext;
-use crate::security::audit;
 use coreline_audit::{Changes, record_markers};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{ProducerEpoch, ProducerId};
 use coreline_formats::protocol::MARKERS_WITH_TRANSACTION_VERSION;
+use coreline_node::Shard;
+use coreline_node::coordinator::transactions::trashed_topics::deleted_since;
+use coreline_node::cores::resolve::led_partition;
+use coreline_node::cores::txn_markers::write_markers;
+use coreline_node::net::RequestContext;
+use coreline_node::security::audit;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use coreline_store::TxnMarker;

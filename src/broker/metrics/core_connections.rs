@@ -1,11 +1,10 @@
 //! The open connections of one core, for DescribeConnections.
 
-use super::meters::Meters;
-use super::steps::Steps;
-use crate::Shard;
-use crate::cores::messages::Disconnect;
 use coreline_formats::protocol::describe_connections::{ConnectionRow, DescribeConnectionsResponse, LISTED_MAX};
 use coreline_io::Runtime;
+use coreline_node::Shard;
+use coreline_node::cores::messages::Disconnect;
+use coreline_node::metrics::{Meters, Steps};
 use coreline_security::Principal;
 use std::net::SocketAddr;
 

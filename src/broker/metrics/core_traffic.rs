@@ -1,11 +1,9 @@
 //! The load of one core by client, topic and disk, for DescribeTraffic.
 
-use super::core_load::{core_load, signed};
-use super::shard_report::CoreTraffic;
-use super::steps::Steps;
-use crate::Shard;
 use coreline_cluster::controller::topic_cores::{TopicCores, limit};
 use coreline_formats::protocol::describe_traffic::{DiskTotals, TopicPeak};
+use coreline_node::Shard;
+use coreline_node::metrics::{CoreTraffic, Steps, core_load, signed};
 use coreline_store::StoreStats;
 use std::path::Path;
 

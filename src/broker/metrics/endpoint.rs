@@ -1,5 +1,5 @@
 //! Produces the pages of metrics and the results of health checks, on shard 0, in the background task group, from the
-//! moment the node starts until it has stopped. HTTP is the job of `src/admin`, which sends [`Question`]s from its threads.
+//! moment the node starts until it has stopped. HTTP is the job of `src/web`, which sends [`Question`]s from its threads.
 
 use super::busy_cores::{self, SilentCore};
 use super::http_queries::{EndpointPage, Question};
@@ -8,25 +8,25 @@ use super::node_health_checks::{Problem, RESPONSE_MAX, problems_of_broker, probl
 use super::node_report::{NodeReport, ProcessUsage};
 use super::page_source::PageSource;
 use super::rolling_restart_check;
-use super::shard_report::ShardReport;
-use super::steps::Steps;
 use super::topic_metrics::OtherTopics;
 use super::write_page::write_page;
-use crate::Shard;
-use crate::controller::{ControllerHandle, QuorumStatus};
-use crate::cores::messages::{Reply, Request};
-use crate::disks::Disks;
-use crate::disks::space::{accepts_data, disk_space};
-use crate::security::ServerSecurity;
-use crate::security::tls::ExpiryWatch;
 use bytes::Bytes;
 use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_config::{BrokerConfig, METRICS_TOKEN};
+use coreline_controller::QuorumStatus;
 use coreline_formats::ids::BrokerId;
 use coreline_io::sync::{Notify, Semaphore};
 use coreline_io::{Runtime, TaskGroup, within};
 use coreline_monitoring::metrics::http::{OK, Reader, Resource, Status, UNAVAILABLE};
 use coreline_monitoring::metrics::{Family, Format, Page};
+use coreline_node::Shard;
+use coreline_node::controller_handle::ControllerHandle;
+use coreline_node::cores::messages::{Reply, Request};
+use coreline_node::disks::Disks;
+use coreline_node::disks::space::{accepts_data, disk_space};
+use coreline_node::metrics::{ShardReport, Steps};
+use coreline_node::security::ServerSecurity;
+use coreline_node::security::tls::ExpiryWatch;
 use coreline_shards::{Blocking, ShardId};
 use flume::Sender;
 use futures_util::future::{Either, LocalBoxFuture, join3, select};

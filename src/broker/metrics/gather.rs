@@ -1,13 +1,13 @@
 //! Gathers the report of one shard, in short steps.
 
-use super::shard_report::{HandlerStats, ShardReport};
 use super::top_clients::CANDIDATES;
-use crate::Shard;
 use coreline_config::PollChoice;
 use coreline_formats::ids::TopicId;
 use coreline_io::Counters;
 use coreline_monitoring::latency::Span;
 use coreline_monitoring::metrics::{Family, Samples, Value};
+use coreline_node::Shard;
+use coreline_node::metrics::{HandlerStats, ShardReport};
 use coreline_security::quota::QuotaKey;
 use coreline_store::Survey;
 use std::time::Duration;

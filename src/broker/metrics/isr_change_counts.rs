@@ -1,9 +1,9 @@
 //! Follows the metadata, and counts how often replicas fell out of sync and came back.
 
-use crate::controller::ControllerHandle;
 use coreline_cluster::controller::PartitionImage;
 use coreline_formats::ids::BrokerId;
 use coreline_io::{Monotonic, Runtime};
+use coreline_node::controller_handle::ControllerHandle;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 

@@ -1,15 +1,15 @@
 //! Finds what is wrong with this node. Health checks, metrics and DescribeHealth all report these findings, so they agree.
 
-use crate::Shard;
-use crate::cores::messages::{Reply, Request};
-use crate::disks::space::accepts_data;
-use crate::disks::{Disks, Trouble};
-use crate::security::ServerSecurity;
 use coreline_cluster::controller::credential_encryption::forgotten_key;
 use coreline_cluster::stalls::self_check::Symptom;
 use coreline_cluster::stalls::{THRESHOLD_KEY, Thresholds};
 use coreline_formats::protocol::describe_health::SLOW_DISK;
 use coreline_io::{Monotonic, within};
+use coreline_node::Shard;
+use coreline_node::cores::messages::{Reply, Request};
+use coreline_node::disks::space::accepts_data;
+use coreline_node::disks::{Disks, Trouble};
+use coreline_node::security::ServerSecurity;
 use coreline_security::keyring;
 use coreline_shards::ShardId;
 use futures_util::future::join_all;
@@ -29,7 +29,7 @@ pub enum Problem {
     HungDisk,
     /// The metadata say that this broker is fenced.
     Fenced,
-    /// The leadership of a partition is [in doubt](crate::lease).
+    /// The leadership of a partition is [in doubt](coreline_node::lease).
     CutOff,
     /// Writes are refused for lack of blocks, inodes or quota.
     FullDisk,

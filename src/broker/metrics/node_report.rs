@@ -2,13 +2,13 @@
 
 use super::isr_change_counts::IsrChanges;
 use super::node_health_checks::Problem;
-use super::shard_report::ShardReport;
-use crate::controller::QuorumStatus;
-use crate::disks::space::DiskSpace;
-use crate::disks::{Disks, Trouble};
 use coreline_cluster::controller::{ClusterImage, PartitionImage};
 use coreline_config::BrokerConfig;
+use coreline_controller::QuorumStatus;
 use coreline_formats::ids::{BrokerId, PartitionId};
+use coreline_node::disks::space::DiskSpace;
+use coreline_node::disks::{Disks, Trouble};
+use coreline_node::metrics::ShardReport;
 use coreline_store::LogFacts;
 use std::sync::Arc;
 

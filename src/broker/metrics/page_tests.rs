@@ -2,17 +2,16 @@
 
 use super::isr_change_counts::IsrChanges;
 use super::node_report::{NodeReport, ProcessUsage};
-use super::shard_report::ShardReport;
 use super::topic_metrics::OtherTopics;
 use super::write_page::write_page;
-use crate::controller::QuorumStatus;
-use crate::disks::space::DiskSpace;
-use crate::metrics::TopicFetches;
 use coreline_cluster::controller::{ClusterImage, ConfigResource, Member, MetadataRecord, PartitionImage};
 use coreline_cluster::replication::leading::lag_metrics::Lag;
 use coreline_config::BrokerConfig;
+use coreline_controller::QuorumStatus;
 use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
 use coreline_monitoring::metrics::{Family, Format, Page, Value};
+use coreline_node::disks::space::DiskSpace;
+use coreline_node::metrics::{ShardReport, TopicFetches};
 use coreline_store::{LogFacts, TopicIntake};
 use futures_util::FutureExt;
 use std::cell::RefCell;

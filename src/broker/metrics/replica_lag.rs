@@ -1,9 +1,9 @@
 //! How far the followers of this node's partitions are behind.
 
-use super::shard_report::ShardReport;
 use coreline_cluster::replication::leading::lag_metrics::Lag;
 use coreline_formats::ids::BrokerId;
 use coreline_monitoring::metrics::{Family, Page};
+use coreline_node::metrics::ShardReport;
 use std::collections::BTreeMap;
 
 /// Adds the largest lag of each follower over all shards.

@@ -1,9 +1,9 @@
 //! The latencies on a page: by stage, and as Kafka shows them.
 
-use super::shard_report::ShardReport;
 use coreline_formats::protocol::{Api, ApiKey};
 use coreline_monitoring::latency::{Distribution, Part, Stage, Totals};
 use coreline_monitoring::metrics::{BOUNDS_NANOS, Family, Page, Summary, Times, Value};
+use coreline_node::metrics::ShardReport;
 use std::collections::BTreeMap;
 
 /// The quantiles of `coreline_request_recent_seconds`, with their labels.

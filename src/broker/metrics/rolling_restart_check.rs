@@ -5,9 +5,9 @@
 //! restarted until their site is back. That loses nothing, because replicas that leave too small an ISR stay eligible.
 
 use super::isr_change_counts::History;
-use crate::controller::QuorumStatus;
 use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_cluster::controller::{ClusterImage, PartitionImage, Shortfall};
+use coreline_controller::QuorumStatus;
 use coreline_formats::ids::BrokerId;
 use coreline_io::Runtime;
 

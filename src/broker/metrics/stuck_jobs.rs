@@ -1,10 +1,10 @@
 //! Collects the stuck jobs of all shards. They fail no health check: a restart seldom helps, and clients are still served.
 
 use super::node_health_checks::RESPONSE_MAX;
-use crate::Shard;
-use crate::cores::messages::{Reply, Request};
 use coreline_io::within;
 use coreline_jobs::Report;
+use coreline_node::Shard;
+use coreline_node::cores::messages::{Reply, Request};
 use coreline_shards::ShardId;
 use futures_util::future::join_all;
 

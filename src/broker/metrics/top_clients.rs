@@ -1,8 +1,8 @@
 //! The heaviest clients and users on a page. Their number is bounded, because clients choose their own ids.
 
-use super::shard_report::ShardReport;
 use coreline_monitoring::metrics::{Family, Page};
 use coreline_monitoring::traffic::{Rates, Summary};
+use coreline_node::metrics::ShardReport;
 
 /// The clients and the users on a page.
 const SHOWN: usize = 10;

@@ -1,13 +1,12 @@
 //! Topics and partitions on a page.
 
-use super::meters::TopicFetches;
 use super::node_report::NodeReport;
-use super::shard_report::ShardReport;
 use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_cluster::controller::leader_racks::LeaderRacks;
 use coreline_cluster::controller::{InSyncRule, PartitionImage, RackSettings};
 use coreline_formats::ids::TopicId;
 use coreline_monitoring::metrics::{Family, Kind, Page};
+use coreline_node::metrics::{ShardReport, TopicFetches};
 use coreline_store::{LogFacts, TopicIntake};
 use coreline_tiering::Stats;
 use std::cell::RefCell;

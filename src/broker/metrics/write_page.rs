@@ -2,16 +2,16 @@
 //! of the endpoint: another thread would take a core from its shard for longer.
 
 use super::fair_share::put_fair_share;
-use super::feature_report::put_features;
 use super::node_health_checks::Problem;
 use super::node_report::NodeReport;
 use super::replica_lag::put_replica_lags;
 use super::request_times::put_request_times;
-use super::shard_report::ShardReport;
 use super::top_clients::put_clients;
 use super::topic_metrics::{OtherTopics, put_topics};
-use crate::disks::{LogDir, Trouble};
 use coreline_monitoring::metrics::{Family, Page};
+use coreline_node::disks::{LogDir, Trouble};
+use coreline_node::metrics::ShardReport;
+use coreline_node::metrics::feature_report::put_features;
 use smallvec::SmallVec;
 use std::cell::RefCell;
 

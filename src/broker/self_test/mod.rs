@@ -11,12 +11,12 @@ mod disk;
 mod network;
 mod timing;
 
-use crate::Shard;
 use coreline_config::BrokerConfig;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::self_test::{GRACE_MS, Measurement, Step};
 use coreline_io::{Runtime, within};
+use coreline_node::Shard;
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -2,10 +2,10 @@
 //! registered brokers can be measured: a request names an id, never an address.
 
 use super::timing::Workload;
-use crate::Shard;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::self_test::{Measurement, SelfTestRequest, Step};
+use coreline_node::Shard;
 use std::time::Duration;
 
 const ROUND_TRIP: Workload = Workload { bytes: 0, concurrency: 1 };

@@ -1,9 +1,9 @@
 //! Repeats an operation for a while, and summarizes its latencies.
 
-use crate::metrics::signed;
 use bytes::Bytes;
 use coreline_formats::protocol::self_test::Measurement;
 use coreline_io::Runtime;
+use coreline_node::metrics::signed;
 use futures_util::future::try_join_all;
 use std::cell::{Cell, RefCell};
 use std::time::Duration;

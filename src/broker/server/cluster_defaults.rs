@@ -8,19 +8,20 @@
 
 use super::error::{ServerError, data_dir_error};
 use super::node::Node;
-use crate::controller::{Controller, ControllerHandle};
-use crate::fatal::ExitReason;
-use crate::peers::Peers;
-use crate::security::outgoing::Outgoing;
-use crate::shard::Shard;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::node_messages::QuorumCall;
 use coreline_cluster::protections::{self, Protections, RETENTION_FILE};
 use coreline_cluster::settings::dynamic_values;
 use coreline_config::shared_defaults::{self, Admitted, BrokerDefaults, COPY, FILE};
 use coreline_config::{AUTHORIZER_KEY, BrokerConfig, Endpoint};
+use coreline_controller::Controller;
 use coreline_formats::ids::BrokerId;
 use coreline_io::{IoErrorKind, IoResult, Runtime, TaskGroup, within};
+use coreline_node::Shard;
+use coreline_node::controller_handle::ControllerHandle;
+use coreline_node::fatal::ExitReason;
+use coreline_node::peers::Peers;
+use coreline_node::security::outgoing::Outgoing;
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,11 +1,11 @@
 //! Why a node does not start, or cannot go on, and what to do.
 
-use crate::controller::ControllerError;
-use crate::fatal::ExitReason;
 use crate::open_listeners::Refused;
 use coreline_config::BrokerConfig;
+use coreline_controller::ControllerError;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_io::{IoError, IoErrorKind};
+use coreline_node::fatal::ExitReason;
 use coreline_store::StoreError;
 
 /// Why a node did not start or cannot go on. The process ends with the exit code of the reason.

@@ -1,8 +1,8 @@
 //! Runs a node on the threads of a real machine.
 
 use super::{Node, ServerError, run_shard};
-use crate::cores::messages::BrokerMesh;
 use crate::metrics::busy_cores;
+use coreline_node::cores::messages::BrokerMesh;
 use coreline_shards::activity::{Activity, CpuClock};
 use coreline_shards::threads::{self, ShardsError, ShardsOptions};
 use coreline_shards::{ShardContext, Topology};

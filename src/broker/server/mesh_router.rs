@@ -1,15 +1,16 @@
 //! Takes the messages of other shards, and applies the metadata that come with them.
 
-use crate::controller::{apply_image, apply_settings, is_for_same_process};
-use crate::cores::connection_hand_over::Arrivals;
-use crate::cores::messages::{BrokerMesh, Event, Reply, Request};
-use crate::cores::{balancing, partition_moves, partition_requests};
 use crate::handlers::Handlers;
-use crate::metrics::{core_connections, core_load, core_traffic, disconnect_on_core};
-use crate::shard::Shard;
+use crate::metrics::{core_connections, core_traffic, disconnect_on_core};
 use coreline_cluster::controller::{ClusterImage, Outcome};
 use coreline_io::sync::{OneshotReceiver, OneshotSender, oneshot};
 use coreline_io::{Runtime, TaskGroup};
+use coreline_node::Shard;
+use coreline_node::apply_image::{apply_image, apply_settings, is_for_same_process};
+use coreline_node::cores::connection_hand_over::Arrivals;
+use coreline_node::cores::messages::{BrokerMesh, Event, Reply, Request};
+use coreline_node::cores::{balancing, partition_moves, partition_requests};
+use coreline_node::metrics::core_load;
 use coreline_shards::activity::Activity;
 use coreline_shards::{MeshHandler, ReplyTo, ShardId};
 use std::cell::{OnceCell, RefCell};
@@ -101,7 +102,7 @@ impl MeshHandler<BrokerMesh> for MeshRouter {
             (Request::MoveStep(step), Some(handlers)) => {
                 let handlers = handlers.clone();
                 self.runtime.spawn(TaskGroup::Requests, "step of a move", async move {
-                    let on_handed_over = |partition| handlers.partition_left(partition);
+                    let on_handed_over = |partition| handlers.dispatcher.partition_left(partition);
                     let on_staying = |partition| handlers.replication().partition_stays(partition);
                     let result = partition_moves::carry_out(handlers.shard(), step, on_handed_over, on_staying).await;
                     reply.send(Reply::MoveStep(result));
@@ -208,7 +209,7 @@ impl MeshHandler<BrokerMesh> for MeshRouter {
     fn on_event(&self, from: ShardId, event: Event) {
         match (event, self.handlers.get()) {
             (Event::Connection(connection), _) => self.arrivals.push(connection),
-            (event, Some(handlers)) => handlers.on_event(from, event),
+            (event, Some(handlers)) => handlers.dispatcher.on_event(from, event),
             (_, None) => {}
         }
     }

@@ -1,25 +1,25 @@
 //! What all shards of a node share, and what the node reports.
 
-use crate::cores::connection_spreading::LoadBoard;
-use crate::cores::connection_steering::SteeringRules;
-use crate::disks::Disks;
-use crate::fatal::{ExitReason, FatalHandler};
-use crate::first_copies::FirstCopies;
 use crate::http_link::HttpLinkToCores;
 use crate::metrics::ProcessUsage;
-use crate::net::ConnectionSlots;
-use crate::net::request_memory::OverLimit;
-use crate::objective::NodeObjective;
-use crate::peers::NameLookups;
-use crate::security::ServerSecurity;
 use coreline_audit::{AuditLog, Recorder};
-use coreline_balancer::broker_move_throttle::MovePace;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::core_balancing::BalanceRules;
 use coreline_config::{BrokerConfig, Listener};
 use coreline_formats::protocol::fetch_session::SessionSlots;
 use coreline_io::Runtime;
 use coreline_io::objects::SharedObjectStore;
+use coreline_node::cores::connection_spreading::LoadBoard;
+use coreline_node::cores::connection_steering::SteeringRules;
+use coreline_node::disks::Disks;
+use coreline_node::fatal::{ExitReason, FatalHandler};
+use coreline_node::first_copies::FirstCopies;
+use coreline_node::move_pace::MovePace;
+use coreline_node::net::ConnectionSlots;
+use coreline_node::net::request_memory::OverLimit;
+use coreline_node::objective::NodeObjective;
+use coreline_node::peers::NameLookups;
+use coreline_node::security::ServerSecurity;
 use coreline_shards::Blocking;
 use coreline_store::{CheckpointNumbers, LateDeletions, SharedCleaner, SharedDisk, StartupReads, StoreOptions};
 use std::any::Any;
@@ -54,7 +54,7 @@ pub struct Node {
     pub on_metadata: Option<MetadataHook>,
     /// Threads for work that would hold a core. By default the work runs on the core itself, as simulations need it.
     pub helpers: Blocking,
-    /// Threads for the [long work](crate::long_work) of clients, which can take seconds: no handshake or append waits for them.
+    /// Threads for the [long work](coreline_node::long_work) of clients, which can take seconds: no handshake or append waits for them.
     pub long_helpers: Blocking,
     /// Threads for the long steps of coordinators.
     pub coordinator_helpers: Blocking,

@@ -3,13 +3,13 @@
 use super::error::ServerError;
 use super::node::Node;
 use super::shard_count::{drain_options, spec_of};
-use crate::controller::Controller;
-use crate::cores::messages::BrokerMesh;
-use crate::disks::{self, Disks};
-use crate::fatal::ExitReason;
 use coreline_cluster::controller::ClusterImage;
+use coreline_controller::Controller;
 use coreline_formats::ids::BrokerId;
 use coreline_io::Runtime;
+use coreline_node::cores::messages::BrokerMesh;
+use coreline_node::disks::{self, Disks};
+use coreline_node::fatal::ExitReason;
 use coreline_shards::ShardContext;
 use std::sync::Arc;
 

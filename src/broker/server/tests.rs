@@ -1,12 +1,12 @@
 //! Whole nodes on simulated machines: start, health, stop, and errors of a start.
 
 use super::*;
-use crate::fatal::FatalHandler;
 use crate::http_link::http_link;
 use coreline_io::IoErrorKind;
 use coreline_io::sim::{DiskOp, SimNode, SimOptions, SimWorld};
 use coreline_monitoring::metrics::Format;
 use coreline_monitoring::metrics::http::{OK, Resource};
+use coreline_node::fatal::FatalHandler;
 use coreline_shards::sim::{SimShards, start};
 use std::cell::RefCell;
 use std::path::Path;

@@ -1,11 +1,11 @@
 //! DescribeClientMetrics, an API of Coreline: the clients that push metrics to this broker.
 
 use super::Telemetry;
-use crate::cores::messages::{TelemetryCall, TelemetryReply};
-use crate::net::RequestContext;
 use coreline_formats::protocol::describe_client_metrics::{
     DescribeClientMetricsRequest, DescribeClientMetricsResponse,
 };
+use coreline_node::cores::messages::{TelemetryCall, TelemetryReply};
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 

@@ -1,13 +1,13 @@
 //! Forwards client metrics with OTLP over HTTP, from a thread of its own. A collector that is slow or down costs metrics, never
 //! a client's time: the queue is bounded, and what does not fit is dropped and counted.
 
-use crate::logging_rate_limit::LineLimit;
-use crate::security::provider_request::{client_for, in_words, request_to};
-use crate::shard::Shard;
 use coreline_config::BrokerConfig;
-use coreline_http::{BlockingClient, Via};
+use coreline_http_client::{BlockingClient, Via};
 use coreline_io::TaskGroup;
 use coreline_monitoring::telemetry::{PUSH_BYTES_MAX, Sender, decompressed, otlp};
+use coreline_node::Shard;
+use coreline_node::logging_rate_limit::LineLimit;
+use coreline_node::security::provider_request::{client_for, in_words, request_to};
 use coreline_security::settings::TlsSettings;
 use kafka_protocol::messages::PushTelemetryRequest;
 use std::rc::Rc;

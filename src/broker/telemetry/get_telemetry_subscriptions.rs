@@ -1,8 +1,8 @@
 //! GetTelemetrySubscriptions: which of its metrics a client is to push, and how often (KIP-714).
 
 use super::{Telemetry, sender};
-use crate::cores::messages::{TelemetryCall, TelemetryReply};
-use crate::net::RequestContext;
+use coreline_node::cores::messages::{TelemetryCall, TelemetryReply};
+use coreline_node::net::RequestContext;
 use kafka_protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
 
 pub(crate) async fn handle(

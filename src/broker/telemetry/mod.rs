@@ -6,12 +6,12 @@ mod forwarder;
 pub(crate) mod get_telemetry_subscriptions;
 pub(crate) mod push_telemetry;
 
-use crate::cores::messages::{TelemetryCall, TelemetryReply};
-use crate::net::RequestContext;
-use crate::shard::Shard;
 use coreline_formats::error_code::ErrorCode;
 use coreline_monitoring::metrics::{Family, Samples, Value};
 use coreline_monitoring::telemetry::{Collector, Sender};
+use coreline_node::Shard;
+use coreline_node::cores::messages::{TelemetryCall, TelemetryReply};
+use coreline_node::net::RequestContext;
 use coreline_shards::ShardId;
 use forwarder::Forwarder;
 use std::cell::RefCell;

@@ -1,10 +1,10 @@
 //! PushTelemetry: the metrics of a client (KIP-714).
 
 use super::{Telemetry, sender};
-use crate::cores::messages::TelemetryCall;
-use crate::net::RequestContext;
 use bytes::Bytes;
 use coreline_monitoring::telemetry::PUSH_BYTES_MAX;
+use coreline_node::cores::messages::TelemetryCall;
+use coreline_node::net::RequestContext;
 use kafka_protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
 
 pub(crate) async fn handle(

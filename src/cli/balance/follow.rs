@@ -17,7 +17,7 @@ const LINE_EVERY: Duration = Duration::from_secs(10);
 const LEADERS_WITHIN: Duration = Duration::from_secs(15);
 
 /// Returns the first state in which the task `is_done`.
-pub(super) fn follow(
+pub(crate) fn follow(
     balancer: &mut Balancer,
     mut is_done: impl FnMut(&DescribeBalanceResponse) -> bool,
 ) -> Result<DescribeBalanceResponse, String> {
@@ -56,7 +56,7 @@ pub(super) fn follow(
 }
 
 /// Waits until the number of leaders that are `left` to move is 0, or has stopped falling.
-pub(super) fn follow_leaders(
+pub(crate) fn follow_leaders(
     balancer: &mut Balancer,
     left: impl Fn(&DescribeBalanceResponse) -> i64,
 ) -> Result<DescribeBalanceResponse, String> {

@@ -12,7 +12,7 @@ const LISTED_MAX: usize = 25;
 
 /// How far a command has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Status {
+pub(crate) enum Status {
     Listed,
     DryRun,
     Started,
@@ -22,14 +22,14 @@ pub(super) enum Status {
 
 /// The result of a command.
 #[derive(Debug)]
-pub(super) struct Report {
-    pub(super) status: Status,
-    pub(super) summary: String,
-    pub(super) state: DescribeBalanceResponse,
+pub(crate) struct Report {
+    pub(crate) status: Status,
+    pub(crate) summary: String,
+    pub(crate) state: DescribeBalanceResponse,
 }
 
 impl Report {
-    pub(super) fn format(&self, as_json: bool) -> String {
+    pub(crate) fn format(&self, as_json: bool) -> String {
         if !as_json {
             return self.to_text();
         }

@@ -5,12 +5,12 @@ use super::this_host::this_host;
 use super::volumes::{Choice, Volumes};
 use crate::kerberos_environment::files_of_node;
 use crate::log::data_dir::{METADATA, names};
-use coreline_broker::security::secret_files::warn_if_open;
 use coreline_cluster::controller::raft_log::has_log;
 use coreline_config::{
     BrokerConfig, ConfigError, Mistyped, Origin, Override, Property, Setting, VariableSource, add_variables,
     is_password, is_value_used, read_properties, replace_variables,
 };
+use coreline_node::security::secret_files::warn_if_open;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;

@@ -4,11 +4,11 @@ use super::changes::changes;
 use super::cluster_facts::ClusterFacts;
 use super::{in_effect, zookeeper};
 use crate::kerberos_environment;
-use coreline_broker::security::tls::check_node_certificates;
 use coreline_client::now_ms;
 use coreline_cluster::controller::required_levels::RELEASE;
 use coreline_config::BrokerConfig;
 use coreline_config::shared_defaults;
+use coreline_node::security::tls::check_node_certificates;
 
 /// See the [module](self).
 #[derive(Debug, Default)]

@@ -1,6 +1,6 @@
 //! The log levels of a running process: those of `CORELINE_LOG`, and the changes since startup.
 //!
-//! A logger is a module of the source code, named with dots because Kafka's tools accept no colons. As in Log4j, a
+//! A logger stands for modules of the source code, and is named with dots because Kafka's tools accept no colons. As in Log4j, a
 //! logger without a level of its own has that of the nearest one above it.
 
 use coreline_broker::diagnostics::{LevelChange, ROOT_LOGGER};
@@ -8,34 +8,40 @@ use std::collections::BTreeMap;
 use tracing::Level;
 use tracing_subscriber::filter::Targets;
 
-const LOGGERS: [&str; 21] = [
-    ROOT_LOGGER,
-    "coreline",
-    "coreline.admin",
-    "coreline.broker",
-    "coreline.broker.controller",
-    "coreline.broker.coordinator",
-    "coreline.broker.cores",
-    "coreline.broker.handlers",
-    "coreline.broker.net",
-    "coreline.broker.replication",
-    "coreline.broker.security",
-    "coreline.broker.server",
-    "coreline.cli",
-    "coreline.io",
-    "coreline.pure",
-    "coreline.shards",
-    "coreline.store",
-    "coreline.store.compaction",
-    "coreline.store.journal",
-    "coreline.store.recovery",
-    "coreline.store.retention",
+/// Each logger with the prefixes of its `tracing` targets. The first one tells the level that it inherits.
+const LOGGERS: [(&str, &[&str]); 21] = [
+    (ROOT_LOGGER, &[""]),
+    ("coreline", &["coreline"]),
+    ("coreline.admin", &["coreline_web"]),
+    (
+        "coreline.broker",
+        &[
+            "coreline_broker",
+            "coreline_node",
+            "coreline_controller",
+            "coreline_balancer",
+            "coreline_mirror",
+            "coreline_share_groups",
+        ],
+    ),
+    ("coreline.broker.controller", &["coreline_controller", "coreline_node::controller_handle"]),
+    ("coreline.broker.coordinator", &["coreline_node::coordinator"]),
+    ("coreline.broker.cores", &["coreline_node::cores"]),
+    ("coreline.broker.handlers", &["coreline_broker::handlers", "coreline_node::fetch", "coreline_node::produce"]),
+    ("coreline.broker.net", &["coreline_node::net"]),
+    ("coreline.broker.replication", &["coreline_node::replication"]),
+    ("coreline.broker.security", &["coreline_node::security"]),
+    ("coreline.broker.server", &["coreline_broker::server"]),
+    ("coreline.cli", &["coreline_cli"]),
+    ("coreline.io", &["coreline_io"]),
+    ("coreline.pure", &["coreline_coordinators"]),
+    ("coreline.shards", &["coreline_shards"]),
+    ("coreline.store", &["coreline_store"]),
+    ("coreline.store.compaction", &["coreline_store::compaction"]),
+    ("coreline.store.journal", &["coreline_store::journal"]),
+    ("coreline.store.recovery", &["coreline_store::recovery"]),
+    ("coreline.store.retention", &["coreline_store::retention"]),
 ];
-
-/// Returns the prefix of the `tracing` targets of a logger: `coreline_broker::net` for `coreline.broker.net`.
-fn target(logger: &str) -> String {
-    if logger == ROOT_LOGGER { String::new() } else { logger.replacen('.', "_", 1).replace('.', "::") }
-}
 
 #[derive(Clone, Debug)]
 pub(super) struct Levels {
@@ -61,10 +67,13 @@ impl Levels {
 
     /// Returns the filter in the syntax of `tracing`. Of two directives for one target, the later one counts.
     pub(super) fn filter(&self) -> String {
-        let changed = self.changed.iter().map(|(logger, level)| {
+        let changed = LOGGERS.iter().filter_map(|(logger, targets)| Some((self.changed.get(logger)?, targets)));
+        let changed = changed.flat_map(|(level, targets)| {
             // The messages with which a node exits are errors.
             let level = if *level == "FATAL" { "error".to_owned() } else { level.to_lowercase() };
-            if *logger == ROOT_LOGGER { level } else { format!("{}={level}", target(logger)) }
+            targets
+                .iter()
+                .map(move |target| if target.is_empty() { level.clone() } else { format!("{target}={level}") })
         });
         let startup = self.startup.split(',').filter(|directive| !directive.is_empty()).map(str::to_owned);
         startup.chain(changed).collect::<Vec<_>>().join(",")
@@ -77,11 +86,12 @@ impl Levels {
         let directives = filter.split(',').filter(|directive| !directive.contains(['[', ']']));
         let targets: Targets =
             directives.collect::<Vec<_>>().join(",").parse().ok().filter(|_| !filter.is_empty()).unwrap_or_default();
-        let inherited = |logger: &str| {
+        let inherited = |target: &str| {
             let levels = [Level::TRACE, Level::DEBUG, Level::INFO, Level::WARN, Level::ERROR];
-            levels.iter().find(|level| targets.would_enable(&target(logger), level)).map_or("OFF", Level::as_str)
+            levels.iter().find(|level| targets.would_enable(target, level)).map_or("OFF", Level::as_str)
         };
-        LOGGERS.map(|logger| (logger, self.changed.get(logger).copied().unwrap_or_else(|| inherited(logger)))).to_vec()
+        let level = |logger, target| self.changed.get(logger).copied().unwrap_or_else(|| inherited(target));
+        LOGGERS.map(|(logger, targets)| (logger, level(logger, targets[0]))).to_vec()
     }
 }
 
@@ -108,11 +118,11 @@ mod tests {
     }
 
     #[test]
-    fn every_logger_is_a_module() {
+    fn every_target_is_a_module() {
         let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        // The coordinators log under the name of the crate that they were released in.
-        let names = LOGGERS.iter().filter_map(|logger| logger.strip_prefix("coreline.")).filter(|name| *name != "pure");
-        for path in names.map(|name| name.replace('.', "/")) {
+        let modules =
+            LOGGERS.iter().flat_map(|(_, targets)| *targets).filter_map(|target| target.strip_prefix("coreline_"));
+        for path in modules.map(|module| module.replace("::", "/").replace("share_groups", "share-groups")) {
             let places = [path.clone(), format!("{path}.rs"), format!("../{path}")];
             assert!(places.iter().any(|place| sources.join(place).exists()), "{path}");
         }

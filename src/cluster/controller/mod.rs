@@ -1,4 +1,4 @@
-//! The controller: the cluster's metadata as a replicated state machine. Pure: its driver is `broker/controller/`.
+//! The controller: the cluster's metadata as a replicated state machine. Pure: its driver is `src/controller`.
 //!
 //! A [`Command`] is checked against the newest [`ClusterImage`] and turned into [`MetadataRecord`]s. The records are
 //! committed through Raft, even if the quorum has one node. Every node applies committed records to its image, in

@@ -1,4 +1,4 @@
-//! What leaders and followers of partitions know of each other. Pure: its driver is `broker/replication/`.
+//! What leaders and followers of partitions know of each other. Pure: its driver is `node/replication/`.
 //!
 //! ```text
 //! follower                                            leader

@@ -1,5 +1,5 @@
 //! Detects nodes that are stalled but not dead: a hung or slow disk, a stopped core, a paused process. Pure: the drivers
-//! are `broker/replication/leading/stalled_followers.rs` and `broker/controller/stall_watch.rs`.
+//! are `node/replication/leading/stalled_followers.rs` and `controller/stall_watch.rs`.
 //!
 //! ```text
 //! leader      a follower owes an acknowledgement for too long ──▶ it leaves the ISR          `followers`

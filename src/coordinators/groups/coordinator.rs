@@ -114,7 +114,7 @@ impl<'a> Context<'a> {
 }
 
 pub(super) fn warn_too_large(group: &str) {
-    tracing::warn!(target: "coreline_pure::groups::coordinator", group, "failed to write group records: they exceed max.message.bytes of __consumer_offsets");
+    tracing::warn!(group, "failed to write group records: they exceed max.message.bytes of __consumer_offsets");
 }
 
 /// A group of any type.

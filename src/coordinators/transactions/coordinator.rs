@@ -327,7 +327,6 @@ impl Coordinator {
         if !partitions.iter().all(|partition| entry.txn.has(partition)) {
             if !has_room(id, &entry.txn, partitions, effects.batch_bytes_max()) {
                 tracing::warn!(
-                    target: "coreline_pure::transactions::coordinator",
                     id = &**id,
                     "failed to add partitions to a transaction: its state would exceed max.message.bytes"
                 );

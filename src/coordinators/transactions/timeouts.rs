@@ -29,7 +29,7 @@ impl Coordinator {
             effects.divide();
             match due {
                 Due::Timeout => {
-                    tracing::info!(target: "coreline_pure::transactions::timeouts", id = &*id, "aborting a transaction that has timed out");
+                    tracing::info!(id = &*id, "aborting a transaction that has timed out");
                     self.abort(now, &id, effects);
                 }
                 Due::RequestWait => self.refuse_overdue_requests(now, &id, effects),

@@ -9,15 +9,17 @@ ROOT = Path(__file__).resolve().parents[3]
 WIDTH, ROW, LEFT = 920, 66, 190
 # From the top. A crate may depend on the layers below it, and on the crates to its left.
 LAYERS = [
-    ("Tools", "on threads of their own", ["connection", "http", "buckets", "client", "rest", "bench", "admin", "cli"]),
-    ("Broker", "on every core", ["broker"]),
-    ("Features", "with a trait to the host", ["host", "tiering", "backup", "mirror", "share-groups", "balancer", "audit", "scrub"]),
+    ("Tools", "on threads of their own", ["connection", "http-client", "buckets", "client", "bench", "web", "cli"]),
+    ("Broker", "metadata and other APIs", ["controller", "broker"]),
+    ("Features", "use the shard", ["mirror", "share-groups", "usage", "balancer", "scrub"]),
+    ("Path of a record", "on every core", ["node"]),
+    ("Archives", "know no shard", ["tiering", "backup", "audit"]),
     ("Runtime and store", "real or simulated", ["io", "shards", "jobs", "store"]),
     ("Decisions", "without I/O", ["cluster", "coordinators", "monitoring", "registry", "desired-state"]),
-    ("Vocabulary", "without I/O", ["pacing", "formats", "security", "config"]),
+    ("Vocabulary", "without I/O", ["pacing", "formats", "security", "config", "rest-messages"]),
 ]
-# The broker calls identity providers and collectors of metrics, from helper threads.
-UPWARDS = {("broker", "http")}
+# A node calls identity providers and collectors of metrics, from helper threads.
+UPWARDS = {("node", "http-client"), ("broker", "http-client")}
 
 
 def dependencies() -> dict[str, set[str]]:
@@ -40,7 +42,7 @@ def layer(y: int, title: str, note: str, crates: list[str]) -> str:
     for at, crate in enumerate(crates):
         x = LEFT + at * width
         parts += [
-            rectangle(x, y + 11, width - 6, 36, DISK if title == "Features" else MEMORY),
+            rectangle(x, y + 11, width - 6, 36, DISK if crate == "node" else MEMORY),
             text(x + width // 2 - 3, y + 34, crate, 11 if len(crate) * 8 > width - 12 else 13, INK, weight="bold"),
         ]
     return "".join(parts)

@@ -3,7 +3,7 @@
 
 use super::mirror_on_shard::Running;
 use super::partition::{Duty, Partition, Step};
-use crate::host::MirrorHost;
+use crate::local_log;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::schemas::local_logs;
 use coreline_formats::log::schema_ids::is_registry_topic;
@@ -17,7 +17,7 @@ use std::time::Duration;
 const AT_ONCE: usize = 1024;
 const RETRY: Duration = Duration::from_millis(100);
 
-impl<H: MirrorHost> Running<H> {
+impl Running {
     pub(super) async fn keep_sealing(self: Rc<Self>) {
         loop {
             let has_work = self.has_work.notified();
@@ -35,28 +35,30 @@ impl<H: MirrorHost> Running<H> {
                 }
             };
             stream::iter(waiting).for_each_concurrent(AT_ONCE, one).await;
-            self.host.runtime().sleep(RETRY).await;
+            self.shard.runtime.sleep(RETRY).await;
         }
     }
 
     async fn seal(&self, partition: &Partition) -> Result<(), AppendError> {
-        let (host, id) = (&self.host, partition.id);
-        let after = host.load_end_offsets(id).await?.log_end;
+        let (shard, id) = (&self.shard, partition.id);
+        let after = shard.store.log(id).load_end_offsets().await?.log_end;
         // No producer of this cluster will write such a topic, and after a marker no mirror could continue it.
         let stays_a_copy =
             |image: &ClusterImage| is_registry_topic(&partition.key.0) && local_logs(image).next().is_some();
-        let early =
-            self.host.look(|image| image.mirrors.early_producer_ids.filter(|_| !stays_a_copy(image)).unwrap_or(0));
-        let mut producers = host.producers(id).await?;
+        let early = self
+            .shard
+            .controller
+            .look(|image| image.mirrors.early_producer_ids.filter(|_| !stays_a_copy(image)).unwrap_or(0));
+        let mut producers = shard.store.log(id).producers().await?;
         producers.retain(|p| p.current_txn_start_offset.0 >= 0 || p.producer_id.0 < early && p.producer_epoch != ENDED);
-        if !partition.awaits(Duty::Seal) || self.host.is_moving(id) {
+        if !partition.awaits(Duty::Seal) || self.shard.gate.is_closed(id) {
             return Ok(());
         }
         if !producers.is_empty() {
             let (ids, now_ms): (Vec<_>, _) =
-                (producers.iter().map(|p| p.producer_id).collect(), self.host.runtime().wall_ms());
+                (producers.iter().map(|p| p.producer_id).collect(), self.shard.runtime.wall_ms());
             let batches = end_markers(&ids, after.0, partition.epoch, now_ms).collect();
-            host.append(id, MirroredBatches { after, batches }, now_ms).await?;
+            local_log::append(shard, id, MirroredBatches { after, batches }, now_ms).await?;
         }
         partition.step.replace(Step::Sealed);
         Ok(())

@@ -12,7 +12,6 @@ use crate::acl_lockout::{
 use crate::copied_acls_and_quotas::{Copies, keep_for_topics_that_stayed, withheld};
 use crate::first_few;
 use crate::group_acls::{self, Differences, SourceGroups};
-use crate::host::MirrorHost;
 use crate::source_response_parsing::Cluster;
 use crate::states::{Finding, Inventory, Item, State, States};
 use crate::topic_selection::Selection;
@@ -78,20 +77,20 @@ fn closing_acls(
     closing
 }
 
-impl<H: MirrorHost> Mirrors<H> {
+impl Mirrors {
     /// Returns the ACLs and quotas of the source, which of them came from here, and how those for groups differ in their
     /// effect. If only the quotas cannot be read, that is added to the failures, because revocations must still arrive.
     pub(super) async fn read_rights(
         &self,
         (name, link): (&str, &Link),
-        source: &Source<H>,
+        source: &Source,
         cluster: &Cluster,
         left: &mut Leftovers,
     ) -> Result<(SourceSecurity, Differences), SourceError> {
         if !link.extras.acls && !link.extras.quotas {
             return Ok(Default::default());
         }
-        let (own_id, selection) = (self.host.image().cluster_id.clone(), Selection::of(link)?);
+        let (own_id, selection) = (self.shard.image().cluster_id.clone(), Selection::of(link)?);
         // Any topic tells whether the source is Coreline, but the mirror needs permissions only for those that it selects.
         let selects_any = selection.topics(cluster).next().is_some();
         let topics = selection.topics(cluster).map(|(name, _)| name).chain(cluster.topics.keys());
@@ -118,11 +117,11 @@ impl<H: MirrorHost> Mirrors<H> {
         };
         let is_declared_open = after.allows_without_acl;
         after.add_to(&mut security);
-        let guard = Guard::of(self.host.config()).filter(|guard| guard.rules.allows_without_acl);
+        let guard = Guard::of(&self.shard.config).filter(|guard| guard.rules.allows_without_acl);
         let kind = if guard.is_some() && !is_declared_open { Listing::WithPermissions } else { Listing::All };
         // After the ACLs, because a topic may just have been deleted together with them.
         let listing = if security.acls.is_some() { &source.metadata(kind).await? } else { cluster };
-        let image = self.host.image();
+        let image = self.shard.image();
         if !security.handed_over.is_empty() {
             let here = image.topics().map(|topic| &*topic.name).collect();
             let selected = selection.topics(cluster).map(|(name, _)| name.as_str()).collect();
@@ -158,12 +157,12 @@ impl<H: MirrorHost> Mirrors<H> {
     pub(super) async fn follow_rights(
         &self,
         (name, link): (&str, &Link),
-        (source, cluster): (&Source<H>, &Cluster),
+        (source, cluster): (&Source, &Cluster),
         left: &mut Leftovers,
     ) -> Result<(), SourceError> {
         let (mut security, groups) = self.read_rights((name, link), source, cluster, left).await?;
         left.notes.extend(groups.note);
-        let (image, guard) = (self.host.image(), Guard::of(self.host.config()));
+        let (image, guard) = (self.shard.image(), Guard::of(&self.shard.config));
         let mut exposure = groups.lost_denial;
         // As in CreateAcls, only the first ACL needs the other brokers: afterwards, none starts without an authorizer by mistake.
         let is_first = image.security.acls.iter().next().is_none();
@@ -174,7 +173,7 @@ impl<H: MirrorHost> Mirrors<H> {
             let why = format!("broker {broker} {NOT_ENFORCED}");
             let copies = image.mirrors.topics_of(name).filter(|(_, topic)| topic.state == TopicState::Mirroring);
             for (id, _) in copies {
-                submit(&*self.host, name, MirrorCommand::Stop(id, why.clone())).await.map_err(|error| error.message)?;
+                submit(&self.shard, name, MirrorCommand::Stop(id, why.clone())).await.map_err(|error| error.message)?;
             }
             if is_first {
                 // That broker would shut down.
@@ -193,7 +192,7 @@ impl<H: MirrorHost> Mirrors<H> {
             spare_cluster(&image, &mut security);
         }
         if !security_records(&image, name, &security).is_empty() {
-            submit(&*self.host, name, MirrorCommand::FollowSecurity(security)).await.map_err(|error| error.message)?;
+            submit(&self.shard, name, MirrorCommand::FollowSecurity(security)).await.map_err(|error| error.message)?;
         }
         result
     }
@@ -202,7 +201,7 @@ impl<H: MirrorHost> Mirrors<H> {
     pub(super) async fn check_rights(
         &self,
         link: &Link,
-        (source, cluster): (&Source<H>, &Cluster),
+        (source, cluster): (&Source, &Cluster),
         operator: &Rights,
     ) -> Result<Vec<String>, CommandError> {
         let refuse = |why: String| Err(invalid(format!("The mirror is refused, because {why}, or use --no-acls.")));
@@ -211,13 +210,13 @@ impl<H: MirrorHost> Mirrors<H> {
             Err(why) if link.extras.acls => return refuse(format!("{why}. Correct that and try again")),
             _ => return Ok(Vec::new()),
         };
-        let (guard, me) = (Guard::of(self.host.config()), self.host.node_id());
+        let (guard, me) = (Guard::of(&self.shard.config), self.shard.node_id());
         let Some(guard) = guard else { return refuse(format!("broker {me} {NOT_ENFORCED}")) };
         if let Some(broker) = self.broker_without_authorizer().await {
             return refuse(format!("broker {broker} {NOT_ENFORCED}"));
         }
         // No link has the empty name, so this only adds ACLs.
-        let image = self.host.image();
+        let image = self.shard.image();
         let after = Arc::new(acls_after(&image, "", &security));
         let loses_alter = !operator.with_acls(&after).sees(Operation::Alter, Resource::Cluster);
         let harm =
@@ -248,18 +247,18 @@ impl<H: MirrorHost> Mirrors<H> {
 
     /// Returns a running broker that would not enforce ACLs.
     pub(super) async fn broker_without_authorizer(&self) -> Option<BrokerId> {
-        let me = self.host.node_id();
-        if self.host.config().authorizer().is_none() {
+        let me = self.shard.node_id();
+        if self.shard.config.authorizer().is_none() {
             return Some(me);
         }
-        let others = self.host.active_brokers().into_iter().filter(|broker| *broker != me);
+        let others = self.shard.active_brokers().into_iter().filter(|broker| *broker != me);
         join_all(others.map(|broker| self.lacks_authorizer(broker))).await.into_iter().flatten().next()
     }
 
     /// A broker without an authorizer says so to anyone. One that does not respond is taken to be like this one.
     async fn lacks_authorizer(&self, broker: BrokerId) -> Option<BrokerId> {
         let request = all_acls().with_resource_name_filter(Some(text("-")));
-        let response = self.host.call_broker(broker, 1, &request, TIMEOUT).await.ok()?;
+        let response = self.shard.call_broker(broker, 1, &request, TIMEOUT).await.ok()?;
         (response.error_code == ErrorCode::SecurityDisabled.code()).then_some(broker)
     }
 }

@@ -7,7 +7,6 @@ use super::topic_and_settings_sync::Leftovers;
 use crate::acl_lockout::NOT_ENFORCED;
 use crate::application::principal;
 use crate::first_few;
-use crate::host::MirrorHost;
 use crate::options::Options;
 use crate::shared_schemas::{left_after_deletion, note_on_exclusion, outlasts_mirror};
 use crate::source_response_parsing::Cluster;
@@ -30,7 +29,7 @@ use std::rc::Rc;
 
 /// The client that asks for an action.
 #[derive(Clone, Copy)]
-pub struct Caller<'a> {
+pub(crate) struct Caller<'a> {
     /// What it may do.
     pub rights: &'a Rights,
     /// Returns true once it has closed its connection.
@@ -77,7 +76,7 @@ fn released_link(request: &AlterMirrorRequest) -> Link {
     }
 }
 
-impl<H: MirrorHost> Mirrors<H> {
+impl Mirrors {
     /// Returns what was done or found, for the operator.
     pub(crate) async fn alter(
         self: &Rc<Self>,
@@ -87,16 +86,16 @@ impl<H: MirrorHost> Mirrors<H> {
         let action = Action::from_wire(request.action)
             .ok_or_else(|| invalid(format!("action {} is unknown", request.action)))?;
         request.action = action as i8;
-        let (host, name) = (&*self.host, request.name.as_str());
+        let (shard, name) = (&*self.shard, request.name.as_str());
         if action != Action::ReportDemand {
-            self.host.catch_up(SUBMIT_TIMEOUT_MS).await?;
+            self.shard.catch_up(SUBMIT_TIMEOUT_MS).await?;
             caller.check_waits()?;
         }
         if !matches!(
             action,
             Action::Create | Action::CheckCreate | Action::Plan | Action::Reverse | Action::CheckReverse
         ) {
-            find_link(&host.image(), name)?;
+            find_link(&shard.image(), name)?;
         }
         match action {
             Action::Create | Action::CheckCreate => self.create(name, self.link_of(&request)?, action, caller).await,
@@ -117,11 +116,11 @@ impl<H: MirrorHost> Mirrors<H> {
                 Ok(lines)
             }
             Action::Alter => self.change(&request, caller).await,
-            Action::Pause => submit(host, name, MirrorCommand::Pause).await.map(|_| Vec::new()),
+            Action::Pause => submit(shard, name, MirrorCommand::Pause).await.map(|_| Vec::new()),
             Action::Resume => {
                 Box::pin(self.check_resume(name, caller)).await?;
                 let accepts_gaps = request.flags & flag::ACCEPT_GAPS != 0;
-                submit(host, name, MirrorCommand::Resume { accepts_gaps }).await.map(|_| Vec::new())
+                submit(shard, name, MirrorCommand::Resume { accepts_gaps }).await.map(|_| Vec::new())
             }
             Action::Promote => self.promote(&request, caller).await,
             Action::Delete => self.delete(name, request.flags & flag::DELETE_TOPICS != 0).await,
@@ -137,7 +136,7 @@ impl<H: MirrorHost> Mirrors<H> {
 
     /// Refuses to continue topics that have stopped for lack of an authorizer, while that lasts and the source has ACLs.
     async fn check_resume(&self, name: &str, caller: Caller<'_>) -> Result<(), CommandError> {
-        let image = self.host.image();
+        let image = self.shard.image();
         let is_held = |state: &TopicState| matches!(state, TopicState::Stopped(why) if why.ends_with(NOT_ENFORCED));
         if !image.mirrors.topics_of(name).any(|(_, topic)| is_held(&topic.state)) {
             return Ok(());
@@ -157,7 +156,7 @@ impl<H: MirrorHost> Mirrors<H> {
     pub(super) fn link_of(&self, request: &AlterMirrorRequest) -> Result<Link, CommandError> {
         // Only links of earlier versions may have a syntax whose cost has no limit. A reversal may name such a link again.
         let is_stored =
-            self.host.image().mirrors.links.get(&request.name).is_some_and(|link| link.topics == request.pattern);
+            self.shard.image().mirrors.links.get(&request.name).is_some_and(|link| link.topics == request.pattern);
         if !is_stored {
             Pattern::new(&request.pattern)
                 .map_err(|error| invalid(format!("expected a regular expression for the topics: {error}")))?;
@@ -170,7 +169,7 @@ impl<H: MirrorHost> Mirrors<H> {
         if *change == LinkChange::default() {
             return Ok(link);
         }
-        if change.tiers == Some(true) && !self.host.config().has_object_store() {
+        if change.tiers == Some(true) && !self.shard.config.has_object_store() {
             return Err(invalid(format!(
                 "--tiered requires an object store. Set {} on all brokers first.",
                 tiering::URL
@@ -184,14 +183,14 @@ impl<H: MirrorHost> Mirrors<H> {
         Ok(link)
     }
 
-    async fn look_at_source(&self, name: &str, link: &Link) -> Result<(Source<H>, Cluster, Selection), CommandError> {
+    async fn look_at_source(&self, name: &str, link: &Link) -> Result<(Source, Cluster, Selection), CommandError> {
         let (selection, source) =
-            (Selection::of(link).map_err(invalid)?, Source::new(&*self.host, name, link).map_err(invalid)?);
+            (Selection::of(link).map_err(invalid)?, Source::new(&self.shard, name, link).map_err(invalid)?);
         let cluster = source
             .metadata(Listing::WithPermissions)
             .await
             .map_err(|why| invalid(format!("{why}. Check the address and the security settings.")))?;
-        if cluster.id == self.host.image().cluster_id {
+        if cluster.id == self.shard.image().cluster_id {
             return Err(invalid(format!(
                 "The source has the id of this cluster, {}. A cluster cannot mirror itself.",
                 cluster.id
@@ -200,7 +199,7 @@ impl<H: MirrorHost> Mirrors<H> {
         Ok((source, cluster, selection))
     }
 
-    async fn look_with_permissions(&self, name: &str, link: &Link) -> Result<(Source<H>, Cluster), CommandError> {
+    async fn look_with_permissions(&self, name: &str, link: &Link) -> Result<(Source, Cluster), CommandError> {
         let (source, cluster, selection) = self.look_at_source(name, link).await?;
         let impossible = source.cannot_copy(link.extras);
         if !impossible.is_empty() {
@@ -214,8 +213,8 @@ impl<H: MirrorHost> Mirrors<H> {
     }
 
     /// Checks the settings of a new link, and gives it the id of its source.
-    pub(super) async fn connect(&self, name: &str, link: &mut Link) -> Result<(Source<H>, Cluster), CommandError> {
-        let image = self.host.image();
+    pub(super) async fn connect(&self, name: &str, link: &mut Link) -> Result<(Source, Cluster), CommandError> {
+        let image = self.shard.image();
         if !usize::try_from(link.replication_factor).is_ok_and(|factor| factor <= image.brokers.len()) {
             let message = format!(
                 "Expected a replication factor of 1 to {}, found {}.",
@@ -236,7 +235,7 @@ impl<H: MirrorHost> Mirrors<H> {
         action: Action,
         caller: Caller<'_>,
     ) -> Result<Vec<String>, CommandError> {
-        check_new_link(&self.host.image(), name)?;
+        check_new_link(&self.shard.image(), name)?;
         let (source, cluster) = self.connect(name, &mut link).await?;
         let mut warnings = self.check_rights(&link, (&source, &cluster), caller.rights).await?;
         warnings.extend(note_on_exclusion(&Selection::of(&link).map_err(invalid)?));
@@ -245,8 +244,8 @@ impl<H: MirrorHost> Mirrors<H> {
         }
         warnings.extend(Box::pin(self.find_undecided(&link, (&source, &cluster))).await.map_err(invalid)?);
         caller.check_waits()?;
-        submit(&*self.host, name, MirrorCommand::Create(Box::new(link.clone()))).await?;
-        let image = self.host.image();
+        submit(&self.shard, name, MirrorCommand::Create(Box::new(link.clone()))).await?;
+        let image = self.shard.image();
         let moved = image.mirrors.applications_from(&link.source_cluster_id);
         warnings.extend(moved.map(|(_, moved)| {
 format!("Not copied, because it has moved here: {}. After a rehearsal, use the --forget flags of `coreline mirror alter`.", moved.in_words())
@@ -262,7 +261,7 @@ format!("Not copied, because it has moved here: {}. After a rehearsal, use the -
 
     /// A new address always comes with its own security settings, so the stored secrets cannot be sent elsewhere.
     async fn change(&self, request: &AlterMirrorRequest, caller: Caller<'_>) -> Result<Vec<String>, CommandError> {
-        let (host, name, image) = (&*self.host, request.name.as_str(), self.host.image());
+        let (shard, name, image) = (&*self.shard, request.name.as_str(), self.shard.image());
         let Options { change, mut forget, .. } = Options::of(request).map_err(invalid)?;
         let (access, throttle) =
             ((!request.source.is_empty()).then(|| access_of(request)), u64::try_from(request.throttle).ok());
@@ -285,9 +284,9 @@ format!("Not copied, because it has moved here: {}. After a rehearsal, use the -
         // First, because only it can still be refused.
         if forget != Application::default() {
             forget.users = forget.users.iter().map(|user| principal(user)).collect();
-            messages.extend(submit(host, name, MirrorCommand::Forget(Box::new(forget))).await?);
-            host.catch_up(SUBMIT_TIMEOUT_MS).await?;
-            let (after, source) = (host.image(), &before.source_cluster_id);
+            messages.extend(submit(shard, name, MirrorCommand::Forget(Box::new(forget))).await?);
+            shard.catch_up(SUBMIT_TIMEOUT_MS).await?;
+            let (after, source) = (shard.image(), &before.source_cluster_id);
             let is_moved =
                 |topic: &String| after.mirrors.applications_from(source).any(|(_, moved)| moved.topics.contains(topic));
             let topics = image.mirrors.applications_from(source).flat_map(|(_, moved)| &moved.topics);
@@ -295,7 +294,7 @@ format!("Not copied, because it has moved here: {}. After a rehearsal, use the -
             messages.extend(Box::pin(self.release_subjects(&forgotten)).await.err());
         }
         if change != LinkChange::default() {
-            submit(host, name, MirrorCommand::Select(Box::new(change))).await?;
+            submit(shard, name, MirrorCommand::Select(Box::new(change))).await?;
             let selection = Selection::of(&link).map_err(invalid)?;
             messages.extend(note_on_exclusion(&selection));
             let mirrored = image.mirrors.topics_of(name).filter(|(id, _)| image.mirrors.read_only(*id).is_some());
@@ -307,16 +306,16 @@ format!("Not copied, because it has moved here: {}. After a rehearsal, use the -
             }));
         }
         if access.is_some() || throttle.is_some() {
-            submit(host, name, MirrorCommand::Alter { access, throttle }).await?;
+            submit(shard, name, MirrorCommand::Alter { access, throttle }).await?;
         }
         Ok(messages)
     }
 
     async fn delete(self: &Rc<Self>, name: &str, deletes_topics: bool) -> Result<Vec<String>, CommandError> {
         let mut messages = Vec::new();
-        if deletes_topics && find_link(&self.host.image(), name)?.state != LinkState::Promoted {
+        if deletes_topics && find_link(&self.shard.image(), name)?.state != LinkState::Promoted {
             let command = || {
-                let image = self.host.image();
+                let image = self.shard.image();
                 let ids = image.mirrors.topics_of(name).filter(|(id, _)| image.mirrors.read_only(*id).is_some());
                 let mut topics: Vec<_> = ids.filter_map(|(id, _)| image.topic_by_id(id)).collect();
                 topics.retain(|topic| !outlasts_mirror(&image, &topic.name));
@@ -324,14 +323,14 @@ format!("Not copied, because it has moved here: {}. After a rehearsal, use the -
                     return Err(CommandError::new(ErrorCode::PolicyViolation, protected_message(&topic.name)));
                 }
                 let topics = topics.iter().map(|topic| TopicRef::Id(topic.id)).collect();
-                Ok(deletion_command((self.host.config(), &image), topics, self.host.runtime().wall_ms()))
+                Ok(deletion_command((&self.shard.config, &image), topics, self.shard.runtime.wall_ms()))
             };
             // A refusal must leave the mirror running.
             command()?;
             // Otherwise the link would create them again.
-            submit(&*self.host, name, MirrorCommand::Pause).await?;
+            submit(&self.shard, name, MirrorCommand::Pause).await?;
             let command = command()?;
-            match self.host.submit(command, Some(SUBMIT_TIMEOUT_MS)).await? {
+            match self.shard.submit(command, Some(SUBMIT_TIMEOUT_MS)).await? {
                 Outcome::Topics(deleted) => {
                     messages.push(format!("Deleted topics: {}", deleted.len()));
                     deleted.into_iter().try_for_each(|topic| topic.result.map(drop))?;
@@ -339,9 +338,9 @@ format!("Not copied, because it has moved here: {}. After a rehearsal, use the -
                 other => unreachable!("expected an outcome for each topic, got {other:?}"),
             }
             Box::pin(self.leave_schemas(name)).await?;
-            self.host.catch_up(SUBMIT_TIMEOUT_MS).await?;
+            self.shard.catch_up(SUBMIT_TIMEOUT_MS).await?;
         }
-        messages.extend(left_after_deletion(&self.host.image()).filter(|_| deletes_topics));
-        submit(&*self.host, name, MirrorCommand::Delete).await.map(|_| messages)
+        messages.extend(left_after_deletion(&self.shard.image()).filter(|_| deletes_topics));
+        submit(&self.shard, name, MirrorCommand::Delete).await.map(|_| messages)
     }
 }

@@ -7,7 +7,6 @@ use super::source_error::{CallError, SourceError, check};
 use super::topic_and_settings_sync::{TOPICS_AT_ONCE, notes};
 use crate::fetch_session::Key;
 use crate::first_few;
-use crate::host::MirrorHost;
 use crate::source_response_parsing::Cluster;
 use crate::states::States;
 use crate::topic_selection::{Selection, Surveyor, complete, missing_permissions, set_local_retention};
@@ -36,16 +35,16 @@ const FORMATS_WITHIN: Duration = Duration::from_secs(60);
 const FORMATS_AT_ONCE: usize = 32;
 const FORMAT_BYTES: i32 = 32 << 10;
 
-impl<H: MirrorHost> Mirrors<H> {
+impl Mirrors {
     pub(super) async fn plan(
         &self,
         link: &Link,
-        source: &Source<H>,
+        source: &Source,
         cluster: &Cluster,
         selection: &Selection,
     ) -> Result<Vec<String>, String> {
         // No link has the empty name, so each topic is either new or in conflict.
-        let survey = Surveyor::default().survey(&self.host.image(), "", selection, cluster);
+        let survey = Surveyor::default().survey(&self.shard.image(), "", selection, cluster);
         let names: Vec<&str> = survey.changed.iter().map(|topic| topic.name.as_str()).collect();
         let partitions: i64 = survey.changed.iter().map(|topic| i64::from(topic.partitions)).sum();
         let mut lines = vec![
@@ -91,7 +90,7 @@ impl<H: MirrorHost> Mirrors<H> {
         lines.extend(source.cannot_copy(link.extras).iter().map(|what| format!("Cannot be copied: {what}")));
         lines.extend(source.note_on_settings().map(|note| format!("Left out: {note}")));
         lines.extend(source.notes_on_versions());
-        let image = self.host.image();
+        let image = self.shard.image();
         let left_out = notes(&States::new(&image, link)?, &survey.conflicts, &unsupported);
         lines.extend(left_out.iter().map(|note| format!("Left out: {note}")));
         let refused = self.uncreatable(link, source, &survey.changed).await?;
@@ -110,11 +109,11 @@ impl<H: MirrorHost> Mirrors<H> {
     pub(super) async fn uncreatable(
         &self,
         link: &Link,
-        source: &Source<H>,
+        source: &Source,
         topics: &[SourceTopic],
     ) -> Result<Vec<String>, String> {
-        let (image, mut refused) = (self.host.image(), Vec::new());
-        let default = self.host.config().effective_integer(cluster_values(&image), "default.replication.factor");
+        let (image, mut refused) = (self.shard.image(), Vec::new());
+        let default = self.shard.config.effective_integer(cluster_values(&image), "default.replication.factor");
         let default = i16::try_from(default).ok().filter(|it| *it > 0).unwrap_or_else(|| replication_factor(&image));
         // Only a mirror may create the topics of the registry.
         let new =
@@ -130,7 +129,7 @@ impl<H: MirrorHost> Mirrors<H> {
                 // One at a time, because a command has a limit on partitions.
                 let command =
                     Command::CreateTopics { topics: vec![topic.as_new(&image, link, default)], validate_only: true };
-                match self.host.submit(command, Some(SUBMIT_TIMEOUT_MS)).await.map_err(|error| error.message)? {
+                match self.shard.submit(command, Some(SUBMIT_TIMEOUT_MS)).await.map_err(|error| error.message)? {
                     Outcome::Topics(all) => {
                         let errors = all.into_iter().filter_map(|one| one.result.err());
                         // A running mirror may just have created it.
@@ -145,7 +144,7 @@ impl<H: MirrorHost> Mirrors<H> {
     }
 
     /// Names the topics with records from before Kafka 0.11. The format of a log never goes back, so its first batch tells.
-    async fn old_formats(&self, source: &Source<H>, cluster: &Cluster, names: &[&str]) -> Vec<String> {
+    async fn old_formats(&self, source: &Source, cluster: &Cluster, names: &[&str]) -> Vec<String> {
         let (mut by_broker, mut unchecked) = (BTreeMap::<i32, Vec<(Key, i32)>>::new(), 0);
         for (name, topic) in names.iter().filter_map(|name| Some((Arc::<str>::from(*name), cluster.topics.get(*name)?)))
         {
@@ -154,7 +153,7 @@ impl<H: MirrorHost> Mirrors<H> {
                 by_broker.entry(leader.broker).or_default().push(((Arc::clone(&name), index), leader.epoch));
             }
         }
-        let (until, mut is_old, mut failure) = (self.host.runtime().now().plus(FORMATS_WITHIN), BTreeMap::new(), None);
+        let (until, mut is_old, mut failure) = (self.shard.runtime.now().plus(FORMATS_WITHIN), BTreeMap::new(), None);
         for (broker, partitions) in by_broker {
             failure = self.read_formats(source, (broker, &partitions), until, &mut is_old).await.err().or(failure);
         }
@@ -175,7 +174,7 @@ impl<H: MirrorHost> Mirrors<H> {
     /// Notes for the partitions of one leader whether their first batch has an old format.
     async fn read_formats(
         &self,
-        source: &Source<H>,
+        source: &Source,
         (broker, partitions): (i32, &[(Key, i32)]),
         until: Monotonic,
         is_old: &mut BTreeMap<Key, bool>,
@@ -183,7 +182,7 @@ impl<H: MirrorHost> Mirrors<H> {
         let mut starts = source.offsets(broker, partitions, EARLIEST).await?;
         // Of the batches above the size limit, a response has only the first one. The others are requested again.
         while let Some(first) = starts.keys().next().cloned() {
-            if self.host.runtime().now() >= until {
+            if self.shard.runtime.now() >= until {
                 return Err(format!("the check was ended after {} s", FORMATS_WITHIN.as_secs()));
             }
             let topics = starts.iter().take(FORMATS_AT_ONCE).map(|((name, index), start)| {
@@ -209,7 +208,7 @@ impl<H: MirrorHost> Mirrors<H> {
 }
 
 /// Names the users whose passwords must be set here.
-async fn scram_users<H: MirrorHost>(source: &Source<H>) -> Option<String> {
+async fn scram_users(source: &Source) -> Option<String> {
     let listed = source.call_any(&DescribeUserScramCredentialsRequest::default().with_users(None)).await;
     let listed = listed
         .map_err(SourceError::from)
@@ -227,11 +226,7 @@ async fn scram_users<H: MirrorHost>(source: &Source<H>) -> Option<String> {
 }
 
 /// Returns the size of the leaders' logs of some topics, or why the source does not tell it.
-async fn size<H: MirrorHost>(
-    source: &Source<H>,
-    cluster: &Cluster,
-    names: &BTreeSet<&str>,
-) -> Result<Result<u64, String>, String> {
+async fn size(source: &Source, cluster: &Cluster, names: &BTreeSet<&str>) -> Result<Result<u64, String>, String> {
     let mut bytes = 0u64;
     for broker in cluster.brokers.keys() {
         let dirs = match source.try_call(*broker, &DescribeLogDirsRequest::default().with_topics(None)).await {

@@ -12,7 +12,7 @@ use std::rc::Rc;
 const SHARE_MIN: usize = 128 << 10;
 
 /// Takes bytes from the memory for requests, until the result is dropped.
-pub type Reserve = Box<dyn Fn(usize) -> Box<dyn Any>>;
+pub(crate) type Reserve = Box<dyn Fn(usize) -> Box<dyn Any>>;
 
 pub(super) struct FetchMemory {
     bytes: usize,

@@ -8,7 +8,7 @@ use super::source_client::{EARLIEST, LATEST};
 use super::source_error::{SourceError, check};
 use crate::fetch_session::{FetchSession, Key, Position};
 use crate::fetch_size_and_throttle::FETCH_BYTES_MIN;
-use crate::host::{Connection, Connections, FetchFailure, MirrorHost};
+use crate::local_log;
 use crate::next_offset_and_batches::{Cursor, Fault, LocalEnd};
 use crate::topic_selection::is_purged_by_streams;
 use coreline_cluster::controller::commands::MirrorCommand;
@@ -17,7 +17,8 @@ use coreline_config::deletion::is_protected;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::Offset;
 use coreline_formats::log::batch::{self, HEADER_LEN, RecordBatchHeader};
-use coreline_io::{Monotonic, Runtime};
+use coreline_io::Monotonic;
+use coreline_node::peers::Connection;
 use coreline_store::{AppendError, Isolation, MirroredBatches, ReadRequest};
 use futures_util::future::{LocalBoxFuture, join_all};
 use futures_util::stream::{self, StreamExt};
@@ -51,10 +52,10 @@ type Asked = (Rc<Partition>, u64);
 /// Resolves when an append is committed or has failed.
 type Append = LocalBoxFuture<'static, ()>;
 
-pub(super) struct Fetcher<H: MirrorHost> {
-    mirror: Rc<Running<H>>,
+pub(super) struct Fetcher {
+    mirror: Rc<Running>,
     broker: i32,
-    connection: Option<<H::Connections as Connections>::Own>,
+    connection: Option<Connection>,
     session: FetchSession,
     /// When the last fetch was sent.
     last_sent: Monotonic,
@@ -77,16 +78,21 @@ pub(super) fn is_routine(code: ErrorCode) -> bool {
     )
 }
 
-impl<H: MirrorHost> Fetcher<H> {
-    pub(super) fn new(mirror: Rc<Running<H>>, broker: i32) -> Self {
+/// Returns true if the connection is open, and the broker will soon close it unless the client authenticates again.
+fn needs_new_login(connection: &Connection) -> bool {
+    connection.is_used_up() && !connection.is_closed()
+}
+
+impl Fetcher {
+    pub(super) fn new(mirror: Rc<Running>, broker: i32) -> Self {
         let memory = mirror.memory.share();
-        let (session, last_sent) = (FetchSession::default(), mirror.host.runtime().now());
+        let (session, last_sent) = (FetchSession::default(), mirror.shard.runtime.now());
         Self { mirror, broker, connection: None, session, last_sent, memory, largest_batch: None }
     }
 
     /// Returns the size of the largest acceptable response. A source sends its first batch whole, whatever it was asked for.
     fn response_bytes_max(&mut self, asked: &BTreeMap<Key, Asked>) -> usize {
-        let (config, image) = (self.mirror.host.config(), self.mirror.host.image());
+        let (config, image) = (&self.mirror.shard.config, self.mirror.shard.image());
         let known = self.largest_batch.filter(|(index, _)| *index == image.index).map(|(_, bytes)| bytes);
         let largest_batch = known.unwrap_or_else(|| {
             let topics = image.mirrors.topics_of(&self.mirror.name).filter_map(|(id, _)| image.topic_by_id(id));
@@ -124,7 +130,7 @@ impl<H: MirrorHost> Fetcher<H> {
 
     async fn round(&mut self, partitions: &[Rc<Partition>]) -> Result<(), String> {
         self.locate(partitions).await?;
-        let runtime = self.mirror.host.runtime().clone();
+        let runtime = self.mirror.shard.runtime.clone();
         let wait = self.mirror.throttle.next_fetch().since(runtime.now());
         if !wait.is_zero() {
             runtime.sleep(wait.min(THROTTLE_STEP)).await;
@@ -164,25 +170,26 @@ impl<H: MirrorHost> Fetcher<H> {
         let mirror = Rc::clone(&self.mirror);
         // One that was closed makes the fetch fail, so that all partitions compare their last batch: the broker may have restarted
         // with other versions, or with shorter logs and no leader epoch to tell that.
-        let connection = match self.connection.take().filter(|connection| !connection.needs_new_login()) {
+        let connection = match self.connection.take().filter(|connection| !needs_new_login(connection)) {
             Some(connection) => connection,
             None => mirror.source.open(self.broker).await?,
         };
-        let (rate, pace, began) = (mirror.throttle.rate(), mirror.pace.get(), mirror.host.runtime().now());
+        let (rate, pace, began) = (mirror.throttle.rate(), mirror.pace.get(), mirror.shard.runtime.now());
         let throttled = (rate / 2 / mirror.fetchers.borrow().len().max(1) as u64).max(FETCH_BYTES_MIN);
         // The other half is for the lists of aborted transactions, and for the copies of batches that the log has not taken yet.
         let max_bytes = (self.memory.bytes() as u64 / 2).min(pace.bytes).min(throttled);
         let bytes_max = self.response_bytes_max(asked);
-        let version = connection.versions().choose(FetchRequest::KEY).map_err(|missing| missing.to_string())?;
+        let version = connection.source_versions().choose(FetchRequest::KEY).map_err(|missing| missing.to_string())?;
         let request = self.session.request(wanted, max_bytes as i32);
-        let response = connection.fetch(version, &request, pace.timeout, bytes_max).await;
-        let took = mirror.host.runtime().now().since(began);
-        let response = response.map_err(|FetchFailure { error, last_heard, is_oversize }| {
-            if took >= pace.timeout && last_heard > began.plus(pace.timeout / 2) {
+        connection.limit_responses(bytes_max);
+        let response = connection.call(version, &request, pace.timeout).await;
+        let took = mirror.shard.runtime.now().since(began);
+        let response = response.map_err(|error| {
+            if took >= pace.timeout && connection.heard().get() > began.plus(pace.timeout / 2) {
                 mirror.pace.set(pace.after_timeout());
             }
             let remedy = "; if a topic has such a large batch, raise its max.message.bytes at the source";
-            let remedy = if is_oversize { remedy } else { "" };
+            let remedy = if connection.had_oversize_response() { remedy } else { "" };
             format!("a fetch from broker {} of the source failed: {error}{remedy}", self.broker)
         })?;
         let records = response.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|data| &data.records);
@@ -230,7 +237,7 @@ impl<H: MirrorHost> Fetcher<H> {
                 // A pause after the mere comparison could outlast the connection, and the next one would begin with it again.
                 charged += if compares && append.is_none() && partition.confirmed_end().is_some() { 0 } else { size };
                 appends.extend(append);
-                mirror.host.runtime().yield_if_due().await;
+                mirror.shard.runtime.yield_if_due().await;
             }
         }
         self.session.responded(response.session_id, served);
@@ -243,14 +250,14 @@ impl<H: MirrorHost> Fetcher<H> {
             self.conclude(asked, sent, bytes > 0).await;
         }
         if !quota_pause.is_zero() {
-            mirror.host.runtime().sleep(quota_pause).await;
+            mirror.shard.runtime.sleep(quota_pause).await;
         }
         Ok(bytes)
     }
 
     /// Notes how far the partitions are, and moves log starts to those of the source, except in protected topics.
     async fn conclude(&self, asked: &BTreeMap<Key, Asked>, (sent, sent_ms): (Monotonic, i64), has_records: bool) {
-        let (host, mut deletions) = (&self.mirror.host, Vec::new());
+        let (shard, mut deletions) = (&self.mirror.shard, Vec::new());
         for (partition, _) in asked.values().filter(|(partition, attempt)| partition.attempt() == *attempt) {
             partition.note_response(sent, has_records);
             let (Some(end), source) = (partition.confirmed_end(), partition.source.get()) else { continue };
@@ -258,14 +265,16 @@ impl<H: MirrorHost> Fetcher<H> {
                 partition.uncompacted_ms.set(sent_ms);
             }
             if source.start > partition.followed_start.get()
-                && let Some(ends) = host.end_offsets(partition.id)
-                && !host.is_moving(partition.id)
-                && host.look(|image| image.topic_by_id(partition.id.topic).is_some_and(|it| !is_protected(&it.configs)))
+                && let Some(ends) = shard.store.log(partition.id).end_offsets()
+                && !shard.gate.is_closed(partition.id)
+                && shard
+                    .controller
+                    .look(|image| image.topic_by_id(partition.id.topic).is_some_and(|it| !is_protected(&it.configs)))
             {
                 let to = ends.high_watermark.min(Offset(source.start));
                 deletions.push(async move {
                     // After an error, the next round tries again.
-                    match host.delete_records(partition.id, to).await {
+                    match local_log::delete_records(shard, partition.id, to).await {
                         Ok(start) => partition.followed_start.set(start.0),
                         Err(error) if is_routine(error.code) => {}
                         Err(error) => self.mirror.note_problem(format!(
@@ -308,8 +317,8 @@ impl<H: MirrorHost> Fetcher<H> {
 
     /// Appends the batches that the cursor of a partition accepts.
     fn append(&self, partition: &Rc<Partition>, records: &[u8]) -> Option<Append> {
-        let (host, id) = (&self.mirror.host, partition.id);
-        let now_ms = host.runtime().wall_ms();
+        let (shard, id) = (&self.mirror.shard, partition.id);
+        let now_ms = shard.runtime.wall_ms();
         let accepted = match &mut *partition.step.borrow_mut() {
             Step::Fetching(_, cursor) => cursor.accept(records, partition.source.get().end, now_ms),
             _ => return None,
@@ -319,21 +328,21 @@ impl<H: MirrorHost> Fetcher<H> {
         if accepted.after == 0 {
             partition.uncompacted_ms.set(now_ms);
         }
-        if host.is_moving(id) || accepted.has_holes && self.needs_warning(partition, now_ms) {
+        if shard.gate.is_closed(id) || accepted.has_holes && self.needs_warning(partition, now_ms) {
             self.mirror.begin_again(partition);
             return None;
         }
         let bytes: usize = accepted.batches.iter().map(|(_, batch)| batch.len()).sum();
         let after = Offset(accepted.after);
         let batches = MirroredBatches { after, batches: accepted.batches };
-        let appending = host.append(id, batches, now_ms);
+        let appending = local_log::append(shard, id, batches, now_ms);
         let (mirror, partition, attempt) = (Rc::clone(&self.mirror), Rc::clone(partition), partition.attempt());
         Some(Box::pin(async move {
             match appending.await {
                 Ok(appended) => {
                     assert_eq!(appended.base_offset, after, "{:?} must keep the offsets of its source", partition.key);
                     mirror.copied_bytes.set(mirror.copied_bytes.get() + bytes as u64);
-                    partition.advance(mirror.host.runtime().now());
+                    partition.advance(mirror.shard.runtime.now());
                 }
                 Err(error) if partition.attempt() == attempt => fail_locally(&mirror, &partition, &error),
                 Err(_) => {}
@@ -344,9 +353,9 @@ impl<H: MirrorHost> Fetcher<H> {
     /// Returns true, and asks for a warning in the metadata, if the source may have removed a tombstone whose key is still
     /// here. The source keeps a tombstone for `delete.retention.ms` after it has first compacted it.
     fn needs_warning(&self, partition: &Partition, now_ms: i64) -> bool {
-        let (image, id) = (self.mirror.host.image(), partition.id.topic);
+        let (image, id) = (self.mirror.shard.image(), partition.id.topic);
         let (Some(topic), Some(mirrored)) = (image.topic_by_id(id), image.mirrors.topic(id)) else { return false };
-        let (config, _) = topic_config(self.mirror.host.config(), &image, topic);
+        let (config, _) = topic_config(&self.mirror.shard.config, &image, topic);
         let is_late =
             config.compacted && now_ms.saturating_sub(partition.uncompacted_ms.get()) > config.delete_retention_ms;
         if !is_late || mirrored.warning.is_some() {
@@ -360,7 +369,7 @@ impl<H: MirrorHost> Fetcher<H> {
 
     fn fail(&self, partition: &Partition, fault: &Fault) {
         let ((name, index), id) = (&partition.key, partition.id.topic);
-        let now = self.mirror.host.runtime().now();
+        let now = self.mirror.shard.runtime.now();
         let short_since = partition.short_since.take().unwrap_or(now);
         match fault {
             Fault::Retry(why) => self.mirror.note_problem(format!("{name}-{index}: {why}")),
@@ -411,15 +420,15 @@ impl<H: MirrorHost> Fetcher<H> {
                     self.mirror.retry(partition, "its leader at the source does not tell its offsets".to_owned())
                 }
             }
-            self.mirror.host.runtime().yield_if_due().await;
+            self.mirror.shard.runtime.yield_if_due().await;
         }
         join_all(appends).await;
         Ok(())
     }
 
     fn begin(&self, partition: &Rc<Partition>, local: LocalEnd, source: Range<i64>) -> Option<Append> {
-        let (host, id) = (&self.mirror.host, partition.id.topic);
-        let image = host.image();
+        let (shard, id) = (&self.mirror.shard, partition.id.topic);
+        let image = shard.image();
         let (Some(topic), Some(mirrored), Some(leader)) =
             (image.topic_by_id(id), image.mirrors.topic(id), partition.leader())
         else {
@@ -428,12 +437,12 @@ impl<H: MirrorHost> Fetcher<H> {
         };
         // The policy is always set on a mirrored topic, and this is cheaper than resolving all its settings.
         let is_compacted = topic.configs.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
-        let written_ms = local.last.map_or(0, |last| last.max_timestamp.min(host.runtime().wall_ms()));
+        let written_ms = local.last.map_or(0, |last| last.max_timestamp.min(shard.runtime.wall_ms()));
         partition.uncompacted_ms.set(partition.uncompacted_ms.get().max(written_ms));
         let may_skip = !mirrored.has_caught_up || is_purged_by_streams(&topic.name);
         if may_skip && (1..source.start).contains(&local.end) {
             let (partition, from, to) = (image.partition_name(partition.id), local.end, source.start - 1);
-            tracing::warn!(target: "coreline_broker::mirror::fetcher",
+            tracing::warn!(
                 mirror = self.mirror.name,
                 partition,
                 "skipping offsets {from} to {to}, which the source has deleted"
@@ -446,8 +455,8 @@ impl<H: MirrorHost> Fetcher<H> {
     }
 
     async fn local_end(&self, partition: &Partition) -> Result<LocalEnd, AppendError> {
-        let (host, id) = (&self.mirror.host, partition.id);
-        let ends = host.load_end_offsets(id).await?;
+        let (shard, id) = (&self.mirror.shard, partition.id);
+        let ends = shard.store.log(id).load_end_offsets().await?;
         let mut local = LocalEnd { end: ends.log_end.0, ..LocalEnd::default() };
         if ends.committed != ends.log_end {
             return Err(AppendError::new(ErrorCode::OffsetNotAvailable, "the last append is not committed yet"));
@@ -455,18 +464,18 @@ impl<H: MirrorHost> Fetcher<H> {
         if ends.log_start < ends.log_end {
             local.last = self.batch_at(partition, Offset(local.end - 1)).await?;
         }
-        let producers = host.producers(id).await?;
+        let producers = shard.store.log(id).producers().await?;
         local.open = producers.iter().filter(|p| p.current_txn_start_offset.0 >= 0).map(|p| p.producer_id).collect();
         Ok(local)
     }
 
     /// Returns the batch with the last offset of a log; `None` if that was deleted.
     async fn batch_at(&self, partition: &Partition, offset: Offset) -> Result<Option<RecordBatchHeader>, AppendError> {
-        // Only the first reads what is not replicated yet, and only the second what a tiered log has in the object host.
+        // Only the first reads what is not replicated yet, and only the second what a tiered log has in the object store.
         for isolation in [Isolation::Replica, Isolation::ReadUncommitted] {
             let current_leader_epoch = Some(partition.epoch);
             let request = ReadRequest { offset, max_bytes: 1, at_least_one: true, isolation, current_leader_epoch };
-            match self.mirror.host.read(partition.id, request).await {
+            match self.mirror.shard.store.log(partition.id).read(request).await {
                 Ok(read) => {
                     let header: Vec<u8> = read.records.iter().flatten().copied().take(HEADER_LEN).collect();
                     return Ok(batch::parse_header(&header).ok());
@@ -479,7 +488,7 @@ impl<H: MirrorHost> Fetcher<H> {
     }
 }
 
-fn fail_locally<H: MirrorHost>(mirror: &Running<H>, partition: &Partition, error: &AppendError) {
+fn fail_locally(mirror: &Running, partition: &Partition, error: &AppendError) {
     let why = format!("cannot write topic {}: {}", partition.key.0, error.message);
     if !is_routine(error.code) {
         mirror.note_problem(why.clone());

@@ -9,7 +9,6 @@ use super::source_client::Listing;
 use super::source_error::{SourceError, check};
 use crate::first_few;
 use crate::group_offset_ownership::{Owner, is_compared_since};
-use crate::host::MirrorHost;
 use coreline_cluster::controller::image::TopicImage;
 use coreline_cluster::controller::mirrors::TopicState;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
@@ -36,23 +35,23 @@ struct AtSource {
     coordinator: i32,
 }
 
-impl<H: MirrorHost> Mirrors<H> {
+impl Mirrors {
     pub(super) async fn copy_group(
         self: &Rc<Self>,
-        pass: &Pass<'_, H>,
+        pass: &Pass<'_>,
         group: &Group,
     ) -> Result<Option<Remark>, SourceError> {
         let (running, listed) = (pass.running, pass.source.listed.get(group));
         let before = running.offsets.seen.borrow().get(group).cloned().unwrap_or_default();
         let local = self.read_local(group).await?;
-        let mut here = with_owners(&self.host.image(), pass, group, &local, &before);
+        let mut here = with_owners(&self.shard.image(), pass, group, &local, &before);
         let has = |wanted: Owner| here.values().any(|(_, owner)| *owner == wanted);
         if listed.is_none() && (has(Owner::Here) || !has(Owner::Source) && before.is_empty()) {
-            let is_concerned = here.keys().any(|id| pass.copies(&self.host.image(), group, id.topic));
+            let is_concerned = here.keys().any(|id| pass.copies(&self.shard.image(), group, id.topic));
             return Ok((is_concerned && has(Owner::SourceIfKnown) && !has(Owner::Here) && !group.is_share)
                 .then_some(Remark::OnlyHere));
         }
-        let (mut found, image) = (self.read_source(pass, group, &here).await?, self.host.image());
+        let (mut found, image) = (self.read_source(pass, group, &here).await?, self.shard.image());
         let is_used_here =
             local.has_had_members || !group.is_share && local.offsets.values().any(|(_, is_copy)| !is_copy);
         let reads = if is_used_here && found.reads == Reads::Related { Reads::UsedHere } else { found.reads.clone() };
@@ -109,15 +108,15 @@ impl<H: MirrorHost> Mirrors<H> {
     }
 
     /// Reads the offsets that a pass copies.
-    async fn read_source(&self, pass: &Pass<'_, H>, group: &Group, here: &Here) -> Result<AtSource, SourceError> {
+    async fn read_source(&self, pass: &Pass<'_>, group: &Group, here: &Here) -> Result<AtSource, SourceError> {
         let (source, listed) = (&pass.running.source, pass.source.listed.get(group));
         let brokers = listed.map_or(&pass.source.brokers[..], |(broker, _)| std::slice::from_ref(broker));
         let is_dry_run = pass.only.is_some_and(|only| only.is_dry_run);
         let (mut all, coordinator) = source.offsets_of(group, brokers, pass.is_final && !is_dry_run).await?;
-        let key = |id: &PartitionId| Some((Arc::clone(&self.host.image().topic_by_id(id.topic)?.name), id.index.0));
+        let key = |id: &PartitionId| Some((Arc::clone(&self.shard.image().topic_by_id(id.topic)?.name), id.index.0));
         let copies = here.iter().filter(|(_, (_, owner))| *owner != Owner::Here).filter_map(|(id, _)| key(id));
         source.add_unlisted(group, coordinator, copies.collect(), &mut all).await?;
-        let (image, mut offsets, mut unstarted) = (self.host.image(), There::new(), BTreeSet::new());
+        let (image, mut offsets, mut unstarted) = (self.shard.image(), There::new(), BTreeSet::new());
         let is_of_link = |name: &str| {
             let mirrored = image.topic(name).and_then(|topic| image.mirrors.topic(topic.id));
             mirrored.is_some_and(|it| it.link == pass.running.name && !matches!(it.state, TopicState::Stopped(_)))
@@ -145,7 +144,7 @@ impl<H: MirrorHost> Mirrors<H> {
     /// Gives a share group a start offset in each partition of its topics. Where the source has none, it keeps those of `kept`.
     async fn add_starts(
         &self,
-        pass: &Pass<'_, H>,
+        pass: &Pass<'_>,
         group: &Group,
         kept: Option<&Here>,
         AtSource { offsets, unstarted, coordinator, .. }: &mut AtSource,
@@ -157,7 +156,7 @@ impl<H: MirrorHost> Mirrors<H> {
         // The source does not list a partition that was added while the workers were stopped, and would begin at 0. Here the
         // partition is as old as its topic, and would begin at its end.
         for topic in BTreeSet::from_iter(offsets.keys().map(|id| id.topic)) {
-            for index in 0..self.host.image().topic_by_id(topic).map_or(0, |topic| topic.partitions.len() as i32) {
+            for index in 0..self.shard.image().topic_by_id(topic).map_or(0, |topic| topic.partitions.len() as i32) {
                 offsets.entry(PartitionId { topic, index: PartitionIndex(index) }).or_default();
             }
         }
@@ -166,7 +165,7 @@ impl<H: MirrorHost> Mirrors<H> {
 
     /// Has a broker of the source confirm a plan. Returns the topics whose offsets must not change: one that is deleted at the
     /// source takes its offsets with it, but here it stops and keeps them.
-    async fn confirm(self: &Rc<Self>, pass: &Pass<'_, H>, broker: i32, plan: &Plan) -> Result<Vec<TopicId>, String> {
+    async fn confirm(self: &Rc<Self>, pass: &Pass<'_>, broker: i32, plan: &Plan) -> Result<Vec<TopicId>, String> {
         for (id, end) in &plan.passed_ends {
             self.check_is_beyond_source(pass.running, *id, *end).await?;
         }
@@ -186,7 +185,10 @@ impl<H: MirrorHost> Mirrors<H> {
         let changed = plan.changes.iter().map(|(id, _)| *id);
         let late = self.await_comparison(pass, changed.filter(|id| without_id.contains(&id.topic)).collect()).await;
         if let Some(id) = late.first().filter(|_| pass.is_final) {
-            return Err(format!("{} has not been compared with the source yet", self.host.image().partition_name(*id)));
+            return Err(format!(
+                "{} has not been compared with the source yet",
+                self.shard.image().partition_name(*id)
+            ));
         }
         gone.extend(late.iter().map(|id| id.topic));
         Ok(gone)
@@ -196,10 +198,10 @@ impl<H: MirrorHost> Mirrors<H> {
     /// A topic that was created again can outgrow its copy, whose records its offsets would then skip.
     async fn await_comparison(
         self: &Rc<Self>,
-        pass: &Pass<'_, H>,
+        pass: &Pass<'_>,
         mut ids: BTreeSet<PartitionId>,
     ) -> BTreeSet<PartitionId> {
-        let runtime = self.host.runtime();
+        let runtime = &self.shard.runtime;
         let until = runtime.now().plus(COMPARED_WITHIN);
         while !ids.is_empty() && runtime.now() < until {
             runtime.sleep(COMPARISON_POLL).await;
@@ -218,14 +220,14 @@ impl<H: MirrorHost> Mirrors<H> {
     /// members, only the leader knows where they began.
     async fn first_starts(
         &self,
-        pass: &Pass<'_, H>,
+        pass: &Pass<'_>,
         (group, coordinator): (&Group, i32),
         ids: &BTreeSet<PartitionId>,
     ) -> Result<Offsets, String> {
         if ids.is_empty() {
             return Ok(Offsets::new());
         }
-        let (source, image) = (&pass.running.source, self.host.image());
+        let (source, image) = (&pass.running.source, self.shard.image());
         let is_empty = pass.source.listed.get(group).is_some_and(|(_, has_members)| !has_members);
         let reset = source.offset_reset(group, coordinator).await?;
         let begins_at_end = is_empty && reset.as_deref() == Some("latest");
@@ -257,8 +259,8 @@ impl<H: MirrorHost> Mirrors<H> {
     }
 
     /// The last offset of a group that moves is beyond the `end` here. It would repeat records unless the source ends there, too.
-    async fn check_is_beyond_source(&self, running: &Running<H>, id: PartitionId, end: i64) -> Result<(), String> {
-        let image = self.host.image();
+    async fn check_is_beyond_source(&self, running: &Running, id: PartitionId, end: i64) -> Result<(), String> {
+        let image = self.shard.image();
         let names = Vec::from_iter(image.topic_by_id(id.topic).map(|topic| Arc::clone(&topic.name)));
         let ends = running.source.ends(&running.source.metadata(Listing::Named(&names)).await?, &names).await?;
         let there = ends.values().next().and_then(|ends| ends.get(usize::try_from(id.index.0).ok()?));
@@ -275,7 +277,7 @@ impl<H: MirrorHost> Mirrors<H> {
     /// of the others that have no id there. Only the comparison of a fetcher tells whether these are still the same.
     async fn gone_at_source(
         self: &Rc<Self>,
-        running: &Running<H>,
+        running: &Running,
         broker: i32,
         ids: &BTreeSet<TopicId>,
         ends: &Offsets,
@@ -283,7 +285,7 @@ impl<H: MirrorHost> Mirrors<H> {
         if ids.is_empty() {
             return Ok((Vec::new(), Vec::new()));
         }
-        let image = self.host.image();
+        let image = self.shard.image();
         let names: Vec<Arc<str>> =
             ids.iter().filter_map(|id| Some(Arc::clone(&image.topic_by_id(*id)?.name))).collect();
         let cluster = running.source.metadata_from(broker, &names).await?;
@@ -308,11 +310,11 @@ impl<H: MirrorHost> Mirrors<H> {
     }
 
     /// Fails unless fetchers have compared all partitions of these topics with the source.
-    async fn check_are_compared(self: &Rc<Self>, running: &Running<H>, ids: &[TopicId]) -> Result<(), String> {
+    async fn check_are_compared(self: &Rc<Self>, running: &Running, ids: &[TopicId]) -> Result<(), String> {
         if ids.is_empty() {
             return Ok(());
         }
-        let image = self.host.image();
+        let image = self.shard.image();
         for (id, row) in self.progress_of_cluster(&running.name).await.partitions {
             if let Some(topic) = image.topic_by_id(TopicId(id)).filter(|topic| ids.contains(&topic.id))
                 && row.state != partition_state::FETCHING

@@ -12,7 +12,6 @@ use super::stuck_partitions::see_describe;
 use super::topic_and_settings_sync::{FULL_ROUND_EVERY, INTERVAL};
 use crate::first_few;
 use crate::group_offset_ownership::Handover;
-use crate::host::MirrorHost;
 use crate::options::{LastCopy, Options};
 use crate::states::{Finding, Item, State, States, UNDECIDED};
 use crate::topic_selection::Selection;
@@ -23,6 +22,7 @@ use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, partition_state};
 use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
 use coreline_jobs::Kind;
+use coreline_node::coordinator::groups::offsets_topic::OFFSETS;
 use coreline_security::acl_binding::ResourceKind;
 use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt};
@@ -39,7 +39,7 @@ const GROUPS_AT_ONCE: usize = 32;
 /// Why a pass over all brokers must be repeated.
 pub(super) const COORDINATORS_CHANGED: &str = "the group coordinators of this cluster have just changed";
 
-impl<H: MirrorHost> Mirrors<H> {
+impl Mirrors {
     /// Carries out `CopyOffsets`, `RewindOffsets` or `ListGroups` for the groups that this broker coordinates.
     pub(super) async fn commit_on_node(self: &Rc<Self>, request: &AlterMirrorRequest) -> Result<Vec<String>, String> {
         let only = LastCopy { topics: request.topics.iter().cloned().collect(), ..Options::of(request)?.last_copy };
@@ -49,7 +49,7 @@ impl<H: MirrorHost> Mirrors<H> {
             _ if only == LastCopy::default() => MirrorCall::CopyOffsets(request.name.clone()),
             _ => MirrorCall::CopyOffsetsOf(request.name.clone(), Box::new(only)),
         };
-        match self.call(self.host.last_shard(), call).await {
+        match self.call(self.shard.last_shard(), call).await {
             Some(MirrorReply::Copied(copied)) => copied,
             _ => Err(CommandError::stopping().message),
         }
@@ -61,16 +61,16 @@ impl<H: MirrorHost> Mirrors<H> {
         request: &AlterMirrorRequest,
     ) -> Result<Vec<String>, String> {
         let of_broker = async |broker: BrokerId| {
-            if broker == self.host.node_id() {
+            if broker == self.shard.node_id() {
                 return self.commit_on_node(request).await;
             }
             let response = self.ask(broker, request, BROKER_TIMEOUT).await?;
             response.error_message.map_or(Ok(response.messages), Err)
         };
         // If a coordinator moves meanwhile, both its brokers may take a group for that of the other.
-        let coordinators = || self.host.image().topic(OFFSETS_TOPIC).cloned();
+        let coordinators = || self.shard.image().topic(OFFSETS_TOPIC).cloned();
         let before = coordinators();
-        let notes = try_join_all(self.host.active_brokers().into_iter().map(of_broker)).await?;
+        let notes = try_join_all(self.shard.active_brokers().into_iter().map(of_broker)).await?;
         if coordinators() != before {
             return Err(COORDINATORS_CHANGED.to_owned());
         }
@@ -78,7 +78,7 @@ impl<H: MirrorHost> Mirrors<H> {
     }
 
     fn check_coordinators(&self) -> Result<(), String> {
-        let image = self.host.image();
+        let image = self.shard.image();
         let mut partitions = image.topic(OFFSETS_TOPIC).into_iter().flat_map(|topic| &topic.partitions);
         if partitions.any(|partition| image.leader_of(partition).is_none()) {
             return Err("some groups have no coordinator in this cluster".to_owned());
@@ -90,14 +90,14 @@ impl<H: MirrorHost> Mirrors<H> {
     /// offsets next. The others in these partitions are committed again without their leader epochs, which the log may have lost,
     /// and share groups forget what they have acknowledged beyond their start.
     pub(super) async fn rewind_offsets(&self, topics: &[String]) -> Result<Vec<String>, String> {
-        let image = self.host.image();
+        let image = self.shard.image();
         let rewinding = |name: &String| {
             let id = image.topic(name)?.id;
             Some((id, image.mirrors.topic(id).filter(|topic| topic.state == TopicState::Rewinding)?))
                 .filter(|(_, topic)| topic.rewinds.iter().all(|rewind| rewind.is_done))
         };
         let topics: Option<BTreeMap<_, _>> = topics.iter().map(rewinding).collect();
-        let topics = topics.ok_or_else(|| format!("broker {} has other metadata", self.host.node_id()))?;
+        let topics = topics.ok_or_else(|| format!("broker {} has other metadata", self.shard.node_id()))?;
         self.check_coordinators()?;
         let mut in_use = Vec::new();
         for group in self.local_groups().await? {
@@ -117,10 +117,10 @@ impl<H: MirrorHost> Mirrors<H> {
         Ok(Vec::new())
     }
 
-    pub(super) async fn keep_copying_offsets(self: Rc<Self>, running: Rc<Running<H>>) {
-        let job = self.host.jobs().track(Kind::Mirror, format!("the group offsets of {}", running.name));
+    pub(super) async fn keep_copying_offsets(self: Rc<Self>, running: Rc<Running>) {
+        let job = self.shard.jobs.track(Kind::Mirror, format!("the group offsets of {}", running.name));
         loop {
-            self.host.runtime().sleep(INTERVAL).await;
+            self.shard.runtime.sleep(INTERVAL).await;
             job.working();
             running.offsets.passes.set(running.offsets.passes.get().wrapping_add(1));
             match self.copy_offsets(&running, false, None).await {
@@ -143,20 +143,20 @@ impl<H: MirrorHost> Mirrors<H> {
         only: Option<&LastCopy>,
     ) -> Result<Vec<String>, String> {
         let running =
-            self.find(name).ok_or_else(|| format!("broker {} does not run the mirror yet", self.host.node_id()))?;
+            self.find(name).ok_or_else(|| format!("broker {} does not run the mirror yet", self.shard.node_id()))?;
         // This broker must know which topics the other one has just created, and which groups have moved.
-        self.host.catch_up(super::commands::SUBMIT_TIMEOUT_MS).await.map_err(|error| error.message)?;
+        self.shard.catch_up(super::commands::SUBMIT_TIMEOUT_MS).await.map_err(|error| error.message)?;
         Ok(self.copy_offsets(&running, true, only).await?)
     }
 
     /// Makes one pass. With `is_final`, offsets in open transactions are an error. Returns notes for the operator.
     async fn copy_offsets(
         self: &Rc<Self>,
-        running: &Running<H>,
+        running: &Running,
         is_final: bool,
         only: Option<&LastCopy>,
     ) -> Result<Vec<String>, SourceError> {
-        let link = self.host.image().mirrors.links.get(&running.name).cloned();
+        let link = self.shard.image().mirrors.links.get(&running.name).cloned();
         if is_final && link.as_ref().is_some_and(|link| link.extras.groups && link.state == LinkState::Paused) {
             return Err("the mirror was paused during the promotion".into());
         }
@@ -167,17 +167,17 @@ impl<H: MirrorHost> Mirrors<H> {
             running.offsets.groups.take();
             return Ok(Vec::new());
         };
-        running.offsets.forget_reversed(&self.host.image());
+        running.offsets.forget_reversed(&self.shard.image());
         let mut source = running.source.groups(is_final).await?;
         let mut failure = source.failure.take();
         if !source.listed.is_empty() {
-            self.host.create_offsets_topic().await.map_err(|_| "the offsets topic cannot be created yet")?;
+            OFFSETS.ensure(&self.shard).await.map_err(|_| "the offsets topic cannot be created yet")?;
         }
         if is_final {
             self.check_coordinators()?;
         }
         let mut groups: BTreeSet<Group> =
-            source.listed.keys().filter(|group| self.host.coordinates(&group.id)).cloned().collect();
+            source.listed.keys().filter(|group| self.groups.find(&group.id).is_ok()).cloned().collect();
         // The source may have deleted those that it does not list.
         if failure.is_none() {
             match self.local_groups().await {
@@ -191,7 +191,7 @@ impl<H: MirrorHost> Mirrors<H> {
         }
         let mut remarks = Remarks::new();
         let listed: Vec<Group> = groups.iter().filter(|group| source.listed.contains_key(group)).cloned().collect();
-        let (image, selection) = (self.host.image(), Selection::of(&link)?);
+        let (image, selection) = (self.shard.image(), Selection::of(&link)?);
         let states = States::new(&image, &link)?;
         let has_moved = |group: &Group| states.of(&Item::Group(group.id.to_string()), Finding::Nothing) == State::Moved;
         let is_named = |group: &Group| only.is_some_and(|only| only.groups.contains(&*group.id));
@@ -278,7 +278,7 @@ impl<H: MirrorHost> Mirrors<H> {
     /// Copies the offsets of some groups, and then the settings of those that follow the source. One that fails holds up no other.
     async fn copy_groups(
         self: &Rc<Self>,
-        (pass, link): (&Pass<'_, H>, &Link),
+        (pass, link): (&Pass<'_>, &Link),
         groups: &BTreeSet<Group>,
         remarks: &mut Remarks,
     ) -> Result<(), SourceError> {
@@ -333,11 +333,11 @@ impl<H: MirrorHost> Mirrors<H> {
     /// Copies the settings that are due, of the groups that are `following`.
     async fn follow_group_settings(
         &self,
-        (pass, link): (&Pass<'_, H>, &Link),
+        (pass, link): (&Pass<'_>, &Link),
         mut following: BTreeSet<&Group>,
         remarks: &mut Remarks,
     ) -> Result<(), String> {
-        let (state, image) = (&pass.running.offsets, self.host.image());
+        let (state, image) = (&pass.running.offsets, self.shard.image());
         let (moved, is_full) =
             (image.mirrors.moved(&link.source_cluster_id), state.passes.get() % FULL_ROUND_EVERY == 1);
         following.retain(|group| {

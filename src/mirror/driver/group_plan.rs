@@ -5,7 +5,6 @@ use super::mirror_on_shard::Running;
 use super::offsets_state::{Group, Offsets};
 use super::source_groups::SourceGroups;
 use crate::group_offset_ownership::{self as rules, Handover, Owner, Step};
-use crate::host::MirrorHost;
 use crate::options::LastCopy;
 use crate::states::States;
 use coreline_cluster::controller::ClusterImage;
@@ -22,8 +21,8 @@ pub(super) type Here = BTreeMap<PartitionId, (i64, Owner)>;
 pub(super) type There = BTreeMap<PartitionId, (i64, String)>;
 
 /// What all groups of one pass have in common.
-pub(super) struct Pass<'a, H: MirrorHost> {
-    pub(super) running: &'a Running<H>,
+pub(super) struct Pass<'a> {
+    pub(super) running: &'a Running,
     pub(super) source: SourceGroups,
     pub(super) states: &'a States<'a>,
     /// The high watermarks here.
@@ -38,7 +37,7 @@ pub(super) struct Pass<'a, H: MirrorHost> {
     pub(super) notes: RefCell<Vec<String>>,
 }
 
-impl<H: MirrorHost> Pass<'_, H> {
+impl Pass<'_> {
     /// Returns true if this is the last pass for a group, as that of a whole mirror is for all.
     pub(super) fn moves(&self, group: &Group) -> bool {
         self.is_final && self.only.is_none_or(|only| only.groups.contains(&*group.id))
@@ -97,9 +96,9 @@ impl<H: MirrorHost> Pass<'_, H> {
 
 /// Returns the offsets that a group has here in the topics of a link, with their owners. `copied` are the partitions whose offsets
 /// this broker has copied before.
-pub(super) fn with_owners<H: MirrorHost>(
+pub(super) fn with_owners(
     image: &ClusterImage,
-    pass: &Pass<'_, H>,
+    pass: &Pass<'_>,
     group: &Group,
     local: &Local,
     copied: &Offsets,
@@ -166,12 +165,7 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    pub(super) fn new<H: MirrorHost>(
-        image: &ClusterImage,
-        pass: &Pass<'_, H>,
-        group: &Group,
-        sides: &Sides<'_>,
-    ) -> Self {
+    pub(super) fn new(image: &ClusterImage, pass: &Pass<'_>, group: &Group, sides: &Sides<'_>) -> Self {
         let (mut plan, ids) = (Self::default(), BTreeSet::from_iter(sides.there.keys().chain(sides.here.keys())));
         for &id in ids.into_iter().filter(|id| pass.copies(image, group, id.topic)) {
             let (source, metadata) = sides.there.get(&id).cloned().unzip();

@@ -5,7 +5,6 @@ use super::commands::SUBMIT_TIMEOUT_MS;
 use super::offsets_state::Group;
 use super::source_client::{Listing, Source};
 use super::topic_and_settings_sync::TOPICS_AT_ONCE;
-use crate::host::MirrorHost;
 use crate::states::{Finding, Item, State, States};
 use coreline_cluster::controller::commands::{ConfigChange, ResourceRef};
 use coreline_cluster::controller::mirrors::Link;
@@ -35,10 +34,10 @@ fn setting((key, value): (&String, &String)) -> (String, AlterOperation, Option<
     (key.clone(), AlterOperation::Set, Some(value.clone()))
 }
 
-impl<H: MirrorHost> Mirrors<H> {
+impl Mirrors {
     pub(super) async fn read_group_settings<'g>(
         &self,
-        (link, source): (&Link, &Source<H>),
+        (link, source): (&Link, &Source),
         groups: &[&'g Group],
     ) -> Result<Vec<GroupSettings<'g>>, String> {
         let mut all = Vec::new();
@@ -49,7 +48,7 @@ impl<H: MirrorHost> Mirrors<H> {
             let resource = DescribeConfigsResource::default().with_resource_type(GROUP).with_configuration_keys(None);
             let resources = some.iter().map(|group| resource.clone().with_resource_name(text(&group.id))).collect();
             let results = source.call_any(&DescribeConfigsRequest::default().with_resources(resources)).await?.results;
-            let image = self.host.image();
+            let image = self.shard.image();
             for group in some.iter().copied() {
                 let Some(result) = results.iter().find(|it| it.error_code == 0 && *it.resource_name == *group.id)
                 else {
@@ -80,10 +79,10 @@ impl<H: MirrorHost> Mirrors<H> {
     /// Returns why a group with these settings would not work here as it does at the source.
     async fn flaw_of_group(
         &self,
-        (link, source): (&Link, &Source<H>),
+        (link, source): (&Link, &Source),
         own: &BTreeMap<String, String>,
     ) -> Result<Option<String>, String> {
-        let (image, config) = (self.host.image(), self.host.config());
+        let (image, config) = (self.shard.image(), &self.shard.config);
         if let Err(error) = validate_group(config, own) {
             return Ok(Some(error.to_string()));
         }
@@ -94,7 +93,7 @@ impl<H: MirrorHost> Mirrors<H> {
             _ if !name.starts_with(&prefix) => Some(format!("must begin with \"{prefix}\", see {DEAD_LETTER_PREFIX}")),
             Some(topic) if topic.configs.get(DEAD_LETTER_ENABLE).is_some_and(is_true) => None,
             Some(_) => Some(format!("must have {DEAD_LETTER_ENABLE}=true")),
-            None if config.flag(dynamic_values(&image, self.host.node_id()), DEAD_LETTER_AUTO_CREATE) => None,
+            None if config.flag(dynamic_values(&image, self.shard.node_id()), DEAD_LETTER_AUTO_CREATE) => None,
             None if States::new(&image, link)?.of(&Item::Topic(name.clone()), Finding::Nothing) == State::Excluded => {
                 Some(format!("is in no mirror, {create}"))
             }
@@ -110,7 +109,7 @@ impl<H: MirrorHost> Mirrors<H> {
     }
 
     pub(super) async fn copy_group_settings(&self, all: &[GroupSettings<'_>]) -> Result<(), String> {
-        let (image, none) = (self.host.image(), BTreeMap::new());
+        let (image, none) = (self.shard.image(), BTreeMap::new());
         let changes = Vec::from_iter(all.iter().filter_map(|GroupSettings { group, supported, .. }| {
             let wanted = supported.as_ref().filter(|it| *it != image.group_configs.get(&group.id).unwrap_or(&none))?;
             let (resource, operations) =
@@ -119,7 +118,7 @@ impl<H: MirrorHost> Mirrors<H> {
         }));
         for changes in changes.chunks(TOPICS_AT_ONCE).map(<[_]>::to_vec) {
             let command = Command::AlterConfigs { changes, validate_only: false };
-            match self.host.submit(command, Some(SUBMIT_TIMEOUT_MS)).await.map_err(|error| error.message)? {
+            match self.shard.submit(command, Some(SUBMIT_TIMEOUT_MS)).await.map_err(|error| error.message)? {
                 Outcome::Configs(results) => {
                     results.into_iter().try_for_each(|it| it.map_err(|error| error.message))?
                 }

@@ -7,7 +7,6 @@ use super::source_client::Source;
 use super::source_survey::Wanted;
 use super::topic_and_settings_sync::Leftovers;
 use crate::application::Surroundings;
-use crate::host::MirrorHost;
 use crate::source_response_parsing::Cluster;
 use crate::states::{Finding, Inventory, Item, Row, State, States, merged};
 use crate::topic_selection::Selection;
@@ -16,13 +15,13 @@ use coreline_cluster::singleton_tasks::runner;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::mirror::DescribeMirrorRequest;
-use coreline_host::ShardCall;
+use coreline_node::cores::messages::ShardCall;
 use futures_util::future::join_all;
 use std::collections::BTreeSet;
 
 /// Asks the last shard for its broker's part of the table of a mirror.
 #[derive(Debug)]
-pub struct StatesCall(String);
+pub(crate) struct StatesCall(String);
 
 impl ShardCall for StatesCall {
     type Reply = Vec<Row>;
@@ -32,14 +31,14 @@ impl ShardCall for StatesCall {
     }
 }
 
-impl<H: MirrorHost> Mirrors<H> {
+impl Mirrors {
     /// Returns the topics of a listing. If a name is in use here, the source is asked whether it has only a copy of that topic.
     pub(super) async fn seen_topics(
         &self,
         link: &Link,
-        (source, cluster): (&Source<H>, &Cluster),
+        (source, cluster): (&Source, &Cluster),
     ) -> Result<Inventory, String> {
-        let (image, names) = (self.host.image(), cluster.topics.keys().filter(|name| !name.starts_with("__")));
+        let (image, names) = (self.shard.image(), cluster.topics.keys().filter(|name| !name.starts_with("__")));
         let mut seen: Inventory = names.clone().map(|name| (Item::Topic(name.clone()), Finding::Nothing)).collect();
         let states = States::new(&image, link)?;
         let is_in_use = |name: &&String| states.of(&Item::Topic((*name).clone()), Finding::Nothing) == State::Undecided;
@@ -60,7 +59,7 @@ impl<H: MirrorHost> Mirrors<H> {
     pub(super) async fn find_undecided(
         &self,
         link: &Link,
-        (source, cluster): (&Source<H>, &Cluster),
+        (source, cluster): (&Source, &Cluster),
     ) -> Result<Vec<String>, String> {
         let mut left = Leftovers { seen: self.seen_topics(link, (source, cluster)).await?, ..Leftovers::default() };
         let _ = self.read_rights(("", link), source, cluster, &mut left).await;
@@ -74,18 +73,18 @@ impl<H: MirrorHost> Mirrors<H> {
                 around.groups.into_iter().filter(|(_, facts)| facts.failure.as_ref().is_some_and(is_forbidden));
             left.seen.extend(forbidden.map(|(id, _)| (Item::Group(id), Finding::Forbidden)));
         }
-        let image = self.host.image();
+        let image = self.shard.image();
         Ok(States::new(&image, link)?.undecided(&left.seen).into_iter().chain(unfit).collect())
     }
 
     /// Names the groups of a link that would lack offsets here, or not work with their settings.
     async fn find_unfit(
         &self,
-        (link, source): (&Link, &Source<H>),
+        (link, source): (&Link, &Source),
         around: &Surroundings,
         listed: impl Iterator<Item = &Group>,
     ) -> Result<Vec<String>, String> {
-        let (image, selection) = (self.host.image(), Selection::of(link)?);
+        let (image, selection) = (self.shard.image(), Selection::of(link)?);
         let (states, mut remarks, mut groups) = (States::new(&image, link)?, Remarks::new(), Vec::new());
         let follows = |group: &&Group| {
             selection.has_group(&group.id)
@@ -111,24 +110,24 @@ impl<H: MirrorHost> Mirrors<H> {
     }
 
     /// Responds with the groups that this broker coordinates. One broker of the cluster adds all other items.
-    pub fn serve_states(&self, StatesCall(name): &StatesCall) -> Vec<Row> {
-        let image = self.host.image();
+    pub(crate) fn serve_states(&self, StatesCall(name): &StatesCall) -> Vec<Row> {
+        let image = self.shard.image();
         let states = image.mirrors.links.get(name).and_then(|link| States::new(&image, link).ok());
         let Some((running, states)) = self.find(name).zip(states) else { return Vec::new() };
         let (seen, groups) = (running.seen.borrow(), running.offsets.groups.borrow());
         let mut recorded =
-            if runner(&image) == Some(self.host.node_id()) { states.recorded(name) } else { Inventory::new() };
+            if runner(&image) == Some(self.shard.node_id()) { states.recorded(name) } else { Inventory::new() };
         recorded.retain(|item, _| !seen.contains_key(item));
         let groups = groups.iter().filter(|(item, finding)| states.of(item, **finding) != State::Moved);
         states.table(seen.iter().chain(&recorded).chain(groups))
     }
 
     pub(crate) async fn states_of_node(&self, name: &str) -> Vec<Row> {
-        let (call, last) = (StatesCall(name.to_owned()), self.host.last_shard());
-        if last == self.host.id() {
+        let (call, last) = (StatesCall(name.to_owned()), self.shard.last_shard());
+        if last == self.shard.id {
             self.serve_states(&call)
         } else {
-            self.host.call_shard(last, call).await.unwrap_or_default()
+            self.shard.call_feature(last, call).await.unwrap_or_default()
         }
     }
 
@@ -137,12 +136,12 @@ impl<H: MirrorHost> Mirrors<H> {
         let request =
             DescribeMirrorRequest { name: name.to_owned(), is_local: true, origins_in: source_cluster_id.to_owned() };
         let of_broker = async |broker: BrokerId| {
-            if broker == self.host.node_id() {
+            if broker == self.shard.node_id() {
                 return Some(self.states_of_node(name).await);
             }
             serde_json::from_slice(&self.ask(broker, &request, super::progress::TIMEOUT).await.ok()?.details_json.0)
                 .ok()
         };
-        merged(join_all(self.host.active_brokers().into_iter().map(of_broker)).await.into_iter().flatten().flatten())
+        merged(join_all(self.shard.active_brokers().into_iter().map(of_broker)).await.into_iter().flatten().flatten())
     }
 }

@@ -3,7 +3,6 @@
 
 use super::Mirrors;
 use super::offsets_state::Group;
-use crate::host::MirrorHost;
 use coreline_coordinators::coordinator::ListPart;
 use coreline_coordinators::groups::copied_offsets::{Changes, CopyOffsets, HeldOffsets};
 use coreline_coordinators::groups::{Client, Request, Response};
@@ -32,7 +31,7 @@ fn refused_here(code: ErrorCode) -> String {
     format!("the coordinator in this cluster responded with {}", code.name())
 }
 
-impl<H: MirrorHost> Mirrors<H> {
+impl Mirrors {
     pub(super) async fn local_groups(&self) -> Result<Vec<Group>, String> {
         let mut groups = Vec::new();
         let step = |after| Request::ListGroups { request: ListGroupsRequest::default(), after };
@@ -43,13 +42,13 @@ impl<H: MirrorHost> Mirrors<H> {
             groups.extend(entries.iter().map(Group::of));
             rest_after
         };
-        self.host.list_groups(&client(), step, take).await.map_err(refused_here)?;
+        self.groups.list(|_| true, &client(), step, take).await.map_err(refused_here)?;
         Ok(groups)
     }
 
     /// Returns the response unless it has an error.
     async fn coordinator(&self, group: &Group, request: Request) -> Result<Response, ErrorCode> {
-        match self.host.call_group(&group.id, &client(), request).await? {
+        match self.groups.call(&group.id, &client(), request).await? {
             Response::CopyOffsets(Err(code))
             | Response::FindShareGroup(Err(CommandError { code, .. }))
             | Response::ChangeShareTopics(Err(CommandError { code, .. }))

@@ -2,7 +2,7 @@
 
 use crate::options::LastCopy;
 use coreline_formats::protocol::mirror::Progress;
-use coreline_host::ShardCall;
+use coreline_node::cores::messages::ShardCall;
 
 /// A request about mirrors.
 #[derive(Debug)]

@@ -6,7 +6,6 @@ use super::partition::{Duty, Partition};
 use super::source_client::Source;
 use super::throttle::Throttle;
 use crate::fetch_size_and_throttle::Pace;
-use crate::host::MirrorHost;
 use crate::metrics::MirrorTotals;
 use crate::states::Inventory;
 use coreline_cluster::controller::ClusterImage;
@@ -16,6 +15,7 @@ use coreline_formats::ids::{PartitionId, TopicId};
 use coreline_formats::protocol::mirror::{Progress, partition_state};
 use coreline_io::sync::Notify;
 use coreline_io::{Monotonic, TaskGroup};
+use coreline_node::Shard;
 use futures_util::future::{LocalBoxFuture, select};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,10 +30,10 @@ const PROBLEMS_MAX: usize = 10;
 const PROBLEM_BYTES_MAX: usize = 1000;
 
 /// See the [module](self). Lives until the link is deleted, or gets another address or other security settings.
-pub(super) struct Running<H: MirrorHost> {
-    pub(super) host: Rc<H>,
+pub(super) struct Running {
+    pub(super) shard: Rc<Shard>,
     pub(super) name: String,
-    pub(super) source: Source<H>,
+    pub(super) source: Source,
     partitions: RefCell<BTreeMap<PartitionId, Rc<Partition>>>,
     /// The names of its topics, also of those that were deleted here since, and that it may be about to copy anew.
     pub(super) copied_names: RefCell<BTreeSet<Arc<str>>>,
@@ -62,12 +62,18 @@ pub(super) struct Running<H: MirrorHost> {
     ended: Notify,
 }
 
-impl<H: MirrorHost> Running<H> {
-    pub(super) fn start(host: &Rc<H>, memory: &Rc<FetchMemory>, name: &str, link: &Link) -> Rc<Self> {
+/// Returns false while a new leader does not know how far consumers could read before its epoch.
+fn is_end_known(shard: &Shard, id: PartitionId) -> bool {
+    let log = shard.store.log(id);
+    log.end_offsets().and_then(|ends| log.local_outlook(ends.log_end)).is_some_and(|outlook| outlook.is_end_known)
+}
+
+impl Running {
+    pub(super) fn start(shard: &Rc<Shard>, memory: &Rc<FetchMemory>, name: &str, link: &Link) -> Rc<Self> {
         let this = Rc::new(Self {
-            host: Rc::clone(host),
+            shard: Rc::clone(shard),
             name: name.to_owned(),
-            source: Source::even_if_unusable(&**host, name, link),
+            source: Source::even_if_unusable(shard, name, link),
             partitions: RefCell::default(),
             copied_names: RefCell::default(),
             fetchers: RefCell::default(),
@@ -97,7 +103,7 @@ impl<H: MirrorHost> Running<H> {
     /// Runs a task until the mirror ends.
     pub(super) fn spawn(self: &Rc<Self>, name: &'static str, task: LocalBoxFuture<'static, ()>) {
         let this = Rc::clone(self);
-        drop(self.host.runtime().spawn(TaskGroup::Replication, name, async move {
+        drop(self.shard.runtime.spawn(TaskGroup::Replication, name, async move {
             if !this.has_ended.get() {
                 select(this.ended.notified(), task).await;
             }
@@ -127,22 +133,22 @@ impl<H: MirrorHost> Running<H> {
 
     /// Reports a problem in `describe`, and logs it unless it is known.
     pub(super) fn note_problem(&self, mut why: String) {
-        let (now, mut problems) = (self.host.runtime().now(), self.problems.borrow_mut());
+        let (now, mut problems) = (self.shard.runtime.now(), self.problems.borrow_mut());
         why.truncate(why.floor_char_boundary(PROBLEM_BYTES_MAX));
         problems.retain(|_, at| now.since(*at) < PROBLEM_SHOWN_FOR);
         if !problems.contains_key(&why) {
             if problems.len() >= PROBLEMS_MAX {
                 return;
             }
-            tracing::warn!(target: "coreline_broker::mirror::running", mirror = self.name, problem = why, "the mirror will retry");
+            tracing::warn!(mirror = self.name, problem = why, "the mirror will retry");
         }
         problems.insert(why, now);
     }
 
     /// Takes over from the metadata which partitions this shard leads, and their duties.
     pub(super) async fn follow_image(&self, image: &ClusterImage, link: &Link) {
-        let (host, node) = (&*self.host, self.host.node_id());
-        let cores = u16::try_from(host.shards()).expect("shards are counted in 16 bits");
+        let (shard, node) = (&*self.shard, self.shard.node_id());
+        let cores = u16::try_from(shard.shards).expect("shards are counted in 16 bits");
         let (mut led, mut total, mut own, mut has_work) = (BTreeMap::new(), 0u128, 0u128, false);
         for (id, mirrored) in image.mirrors.topics_of(&self.name) {
             self.copied_names.borrow_mut().extend(image.topic_by_id(id).map(|topic| Arc::clone(&topic.name)));
@@ -156,41 +162,41 @@ impl<H: MirrorHost> Running<H> {
             };
             let Some(topic) = image.topic_by_id(id).filter(|_| image.is_active(node)) else { continue };
             total += if duty == Duty::Copy { topic.partitions.len() as u128 } else { 0 };
-            for (id, partition) in topic.partitions_on(node, host.id().0, cores).filter(|(_, p)| p.leader == node) {
+            for (id, partition) in topic.partitions_on(node, shard.id.0, cores).filter(|(_, p)| p.leader == node) {
                 let known =
                     self.partitions.borrow().get(&id).filter(|known| known.epoch == partition.leader_epoch).cloned();
                 let partition = known.unwrap_or_else(|| {
                     let key = (Arc::clone(&topic.name), id.index.0);
-                    Rc::new(Partition::new(id, key, partition.leader_epoch, host.runtime().now(), mirrored.since_ms))
+                    Rc::new(Partition::new(id, key, partition.leader_epoch, shard.runtime.now(), mirrored.since_ms))
                 });
-                has_work |= partition.set_duty(duty, host.runtime().now());
+                has_work |= partition.set_duty(duty, shard.runtime.now());
                 own += u128::from(duty == Duty::Copy);
                 led.insert(id, partition);
             }
-            host.runtime().yield_if_due().await;
+            shard.runtime.yield_if_due().await;
         }
         for (id, before) in self.partitions.replace(led) {
             if !self.partitions.borrow().get(&id).is_some_and(|now| Rc::ptr_eq(now, &before)) {
-                before.set_duty(Duty::None, host.runtime().now());
+                before.set_duty(Duty::None, shard.runtime.now());
             }
         }
         let rate = u64::try_from((u128::from(link.throttle) * own).div_ceil(total.max(1))).unwrap_or(u64::MAX);
-        self.throttle.set_even(rate, host.runtime().now());
+        self.throttle.set_even(rate, shard.runtime.now());
         if has_work {
             self.has_work.notify_all();
         }
     }
 
     pub(super) async fn progress(&self) -> Progress {
-        let (host, runtime, mut progress) = (&self.host, self.host.runtime(), Progress::default());
+        let (shard, runtime, mut progress) = (&self.shard, &self.shard.runtime, Progress::default());
         let now = runtime.now();
         for partition in self.select(|_| true) {
-            let ends = host.end_offsets(partition.id);
+            let ends = shard.store.log(partition.id).end_offsets();
             if ends.is_none() {
-                host.start_load(partition.id);
+                shard.store.log(partition.id).start_load();
             }
             // A promotion records these ends, and group offsets are capped at them.
-            let mut row = partition.row(ends.filter(|_| host.is_end_known(partition.id)), now);
+            let mut row = partition.row(ends.filter(|_| is_end_known(shard, partition.id)), now);
             if row.state == partition_state::FETCHING && self.awaits_comparison(&partition) {
                 // A promotion waits for that.
                 partition_state::CONNECTING.clone_into(&mut row.state);
@@ -208,10 +214,10 @@ impl<H: MirrorHost> Running<H> {
     }
 
     pub(super) async fn totals(&self, pause: &impl AsyncFn()) -> MirrorTotals {
-        let (image, now) = (self.host.image(), self.host.runtime().now());
+        let (image, now) = (self.shard.image(), self.shard.runtime.now());
         let mut totals = MirrorTotals { bytes: self.copied_bytes.get(), ..MirrorTotals::default() };
         for partition in self.select(|_| true) {
-            let ends = self.host.end_offsets(partition.id);
+            let ends = self.shard.store.log(partition.id).end_offsets();
             let row = partition.row(ends, now);
             totals.add_lag(&partition.key.0, (row.lag().unsigned_abs(), row.lag_ms.unsigned_abs()));
             let has_warning = image.mirrors.topic(partition.id.topic).is_some_and(|topic| topic.warning.is_some());

@@ -63,16 +63,17 @@ mod throttle;
 mod throttle_distribution;
 mod topic_and_settings_sync;
 
-pub use create_change_delete::Caller;
-pub use fetch_memory::Reserve;
-pub use inventory::StatesCall;
+pub(crate) use create_change_delete::Caller;
+pub(crate) use fetch_memory::Reserve;
+pub(crate) use inventory::StatesCall;
 pub use messages::{MirrorCall, MirrorReply};
 
-use crate::host::MirrorHost;
 use crate::metrics::MirrorReport;
 use coreline_cluster::controller::mirrors::LinkState;
 use coreline_io::TaskGroup;
 use coreline_jobs::{Job, Kind};
+use coreline_node::Shard;
+use coreline_node::coordinator::groups::Groups;
 use coreline_shards::ShardId;
 use fetch_memory::FetchMemory;
 use futures_util::future::select;
@@ -83,33 +84,34 @@ use std::pin::pin;
 use std::rc::Rc;
 
 /// The mirrors of one shard. Lives as long as the shard.
-pub struct Mirrors<H: MirrorHost> {
-    host: Rc<H>,
+pub(crate) struct Mirrors {
+    shard: Rc<Shard>,
+    groups: Rc<Groups>,
     memory: Rc<FetchMemory>,
-    running: RefCell<BTreeMap<String, Rc<Running<H>>>>,
+    running: RefCell<BTreeMap<String, Rc<Running>>>,
     /// The links whose settings this broker cannot use.
     unusable: RefCell<Vec<Job>>,
 }
 
-impl<H: MirrorHost> std::fmt::Debug for Mirrors<H> {
+impl std::fmt::Debug for Mirrors {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_set().entries(self.running.borrow().keys()).finish()
     }
 }
 
-impl<H: MirrorHost> Mirrors<H> {
+impl Mirrors {
     /// Creates the mirrors of a shard, which do nothing yet.
-    pub fn new(host: Rc<H>) -> Rc<Self> {
-        let memory = FetchMemory::new(host.config().mirror_bytes_of_shard(host.shards()));
-        Rc::new(Self { host, memory, running: RefCell::default(), unusable: RefCell::default() })
+    pub(crate) fn new(shard: Rc<Shard>, groups: Rc<Groups>) -> Rc<Self> {
+        let memory = FetchMemory::new(shard.config.mirror_bytes_of_shard(shard.shards));
+        Rc::new(Self { shard, groups, memory, running: RefCell::default(), unusable: RefCell::default() })
     }
 
     /// Starts them. Call this once, before the first connection is accepted.
-    pub fn begin_serving(self: &Rc<Self>, reserve: Reserve) {
+    pub(crate) fn begin_serving(self: &Rc<Self>, reserve: Reserve) {
         self.memory.reserve.get_or_init(|| reserve);
         let this = Rc::clone(self);
-        drop(self.host.runtime().spawn(TaskGroup::Replication, "mirrors", async move {
-            select(pin!(this.follow_images()), pin!(this.host.shutdown().requested())).await;
+        drop(self.shard.runtime.spawn(TaskGroup::Replication, "mirrors", async move {
+            select(pin!(this.follow_images()), pin!(this.shard.shutdown.requested())).await;
             this.running.take().values().for_each(|running| running.end());
         }));
     }
@@ -117,16 +119,16 @@ impl<H: MirrorHost> Mirrors<H> {
     async fn follow_images(self: &Rc<Self>) {
         loop {
             let index = self.follow_image().await;
-            if self.host.look(|image| image.index) == index {
-                self.host.image_changed().await;
+            if self.shard.controller.look(|image| image.index) == index {
+                self.shard.controller.changed().await;
             }
         }
     }
 
     /// Starts, updates and ends the mirrors of this shard. Returns the index of the image.
     async fn follow_image(self: &Rc<Self>) -> u64 {
-        let image = self.host.image();
-        let is_current = |name: &String, running: &Running<H>| {
+        let image = self.shard.image();
+        let is_current = |name: &String, running: &Running| {
             image.mirrors.links.get(name).is_some_and(|link| running.source.is_of(link))
         };
         let ended: Vec<_> =
@@ -138,9 +140,9 @@ impl<H: MirrorHost> Mirrors<H> {
         let mut unusable = Vec::new();
         for (name, link) in &image.mirrors.links {
             let running =
-                self.find(name).unwrap_or_else(|| self.adopt(Running::start(&self.host, &self.memory, name, link)));
+                self.find(name).unwrap_or_else(|| self.adopt(Running::start(&self.shard, &self.memory, name, link)));
             if let Some(why) = running.source.unusable.as_ref().filter(|_| link.state == LinkState::Active) {
-                let job = self.host.jobs().track(Kind::Mirror, name.as_str());
+                let job = self.shard.jobs.track(Kind::Mirror, name.as_str());
                 job.blocked(why, format!("correct this broker, or run `coreline mirror alter {name}`"));
                 unusable.push(job);
             }
@@ -150,9 +152,9 @@ impl<H: MirrorHost> Mirrors<H> {
         image.index
     }
 
-    fn adopt(self: &Rc<Self>, running: Rc<Running<H>>) -> Rc<Running<H>> {
+    fn adopt(self: &Rc<Self>, running: Rc<Running>) -> Rc<Running> {
         self.running.borrow_mut().insert(running.name.clone(), Rc::clone(&running));
-        if self.host.id() == self.host.last_shard() {
+        if self.shard.id == self.shard.last_shard() {
             running.spawn("mirrored topics", Box::pin(Rc::clone(self).keep_following(Rc::clone(&running))));
             running.spawn("mirrored offsets", Box::pin(Rc::clone(self).keep_copying_offsets(Rc::clone(&running))));
             running.spawn("mirror throttle", Box::pin(Rc::clone(self).keep_sharing(Rc::clone(&running))));
@@ -160,12 +162,12 @@ impl<H: MirrorHost> Mirrors<H> {
         running
     }
 
-    fn find(&self, name: &str) -> Option<Rc<Running<H>>> {
+    fn find(&self, name: &str) -> Option<Rc<Running>> {
         self.running.borrow().get(name).cloned()
     }
 
     /// Handles a request of another shard.
-    pub async fn serve(self: &Rc<Self>, call: MirrorCall) -> MirrorReply {
+    pub(crate) async fn serve(self: &Rc<Self>, call: MirrorCall) -> MirrorReply {
         match call {
             MirrorCall::Progress(name) => MirrorReply::Progress(match self.find(&name) {
                 Some(running) => running.progress().await,
@@ -182,7 +184,7 @@ impl<H: MirrorHost> Mirrors<H> {
                 MirrorReply::Demand(self.find(&name).map_or(0, |running| running.throttle.demand()))
             }
             MirrorCall::Share(name, share) => {
-                self.find(&name).inspect(|running| running.throttle.set_share(share, self.host.runtime().now()));
+                self.find(&name).inspect(|running| running.throttle.set_share(share, self.shard.runtime.now()));
                 MirrorReply::Done
             }
             MirrorCall::RewindOffsets(topics) => MirrorReply::Copied(Box::pin(self.rewind_offsets(&topics)).await),
@@ -196,14 +198,14 @@ impl<H: MirrorHost> Mirrors<H> {
 
     /// Sends a request to a shard. Returns `None` if the node stops.
     async fn call(self: &Rc<Self>, to: ShardId, call: MirrorCall) -> Option<MirrorReply> {
-        if to == self.host.id() {
+        if to == self.shard.id {
             return Some(Box::pin(self.serve(call)).await);
         }
-        self.host.call_shard(to, call).await
+        self.shard.call_feature(to, call).await
     }
 
     /// Gathers this shard's part of the metrics.
-    pub async fn report(&self, pause: &impl AsyncFn()) -> MirrorReport {
+    pub(crate) async fn report(&self, pause: &impl AsyncFn()) -> MirrorReport {
         let (all, mut report): (Vec<_>, MirrorReport) =
             (self.running.borrow().values().cloned().collect(), Default::default());
         for running in all {

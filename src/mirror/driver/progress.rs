@@ -2,7 +2,6 @@
 
 use super::Mirrors;
 use super::messages::{MirrorCall, MirrorReply};
-use crate::host::MirrorHost;
 use crate::report;
 use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::commands::find_link;
@@ -17,9 +16,9 @@ use std::time::Duration;
 /// How long another broker may take to report.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 
-impl<H: MirrorHost> Mirrors<H> {
+impl Mirrors {
     pub(crate) async fn progress_of_node(self: &Rc<Self>, name: &str) -> Progress {
-        let calls = (0..=self.host.last_shard().0)
+        let calls = (0..=self.shard.last_shard().0)
             .map(|shard| self.call(ShardId(shard), MirrorCall::Progress(name.to_owned())));
         let mut progress = Progress::default();
         for reply in join_all(calls).await {
@@ -37,7 +36,7 @@ impl<H: MirrorHost> Mirrors<H> {
         request: &Q,
         timeout: Duration,
     ) -> Result<Q::Response, String> {
-        let response = self.host.call_broker(broker, 0, request, timeout).await;
+        let response = self.shard.call_broker(broker, 0, request, timeout).await;
         response.map_err(|error| format!("broker {broker} did not respond: {error}"))
     }
 
@@ -45,14 +44,14 @@ impl<H: MirrorHost> Mirrors<H> {
     pub(super) async fn progress_of_cluster(self: &Rc<Self>, name: &str) -> Progress {
         let request = DescribeMirrorRequest { name: name.to_owned(), is_local: true, ..Default::default() };
         let of_broker = async |broker: BrokerId| {
-            if broker == self.host.node_id() {
+            if broker == self.shard.node_id() {
                 return Ok(self.progress_of_node(name).await);
             }
             let response = self.ask(broker, &request, TIMEOUT).await?;
             response.error_message.map_or(Ok(response.local), |why| Err(format!("broker {broker}: {why}")))
         };
         let mut progress = Progress::default();
-        for part in join_all(self.host.active_brokers().into_iter().map(of_broker)).await {
+        for part in join_all(self.shard.active_brokers().into_iter().map(of_broker)).await {
             match part {
                 Ok(part) => progress.add(part),
                 Err(why) => progress.problems.push(why),
@@ -62,25 +61,25 @@ impl<H: MirrorHost> Mirrors<H> {
     }
 
     pub(super) async fn describe(self: &Rc<Self>, name: &str) -> Result<MirrorRow, CommandError> {
-        find_link(&self.host.image(), name)?;
+        find_link(&self.shard.image(), name)?;
         let progress = self.progress_of_cluster(name).await;
-        let image = self.host.image();
+        let image = self.shard.image();
         Ok(report::describe(&image, name, find_link(&image, name)?, progress))
     }
 
     /// Describes one mirror, or all if `name` is empty.
     pub(crate) async fn describe_all(self: &Rc<Self>, name: &str) -> Result<DescribeMirrorResponse, CommandError> {
         let (mirrors, states): (Vec<MirrorRow>, _) = if name.is_empty() {
-            let names: Vec<String> = self.host.image().mirrors.links.keys().cloned().collect();
+            let names: Vec<String> = self.shard.image().mirrors.links.keys().cloned().collect();
             // One that is deleted meanwhile is left out.
             (join_all(names.iter().map(|name| self.describe(name))).await.into_iter().flatten().collect(), Vec::new())
         } else {
-            let source = find_link(&self.host.image(), name)?.source_cluster_id.clone();
+            let source = find_link(&self.shard.image(), name)?.source_cluster_id.clone();
             let (row, states) = Box::pin(join(self.describe(name), self.states_of_cluster(name, &source))).await;
             (vec![row?], states)
         };
         Ok(DescribeMirrorResponse {
-            details_json: report::details(&self.host.image(), &mirrors, &states),
+            details_json: report::details(&self.shard.image(), &mirrors, &states),
             mirrors,
             ..Default::default()
         })

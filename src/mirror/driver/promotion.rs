@@ -23,7 +23,6 @@ use super::source_survey::Wanted;
 use super::topic_and_settings_sync::Leftovers;
 use crate::application::{GroupFacts, Move, Surroundings, is_concerned};
 use crate::first_few;
-use crate::host::MirrorHost;
 use crate::options::{LastCopy, Options};
 use crate::promotion::{losses, obstacle};
 use crate::shared_schemas::stay_shared;
@@ -102,8 +101,8 @@ pub(super) fn check_decided(notes: &[String]) -> Result<(), CommandError> {
 }
 
 /// One promotion in progress.
-struct Promotion<'a, H: MirrorHost> {
-    mirrors: &'a Rc<Mirrors<H>>,
+struct Promotion<'a> {
+    mirrors: &'a Rc<Mirrors>,
     request: &'a AlterMirrorRequest,
     caller: Caller<'a>,
     until: Monotonic,
@@ -116,15 +115,15 @@ struct Promotion<'a, H: MirrorHost> {
     around: Option<Surroundings>,
 }
 
-impl<H: MirrorHost> Mirrors<H> {
+impl Mirrors {
     pub(super) async fn promote(
         self: &Rc<Self>,
         request: &AlterMirrorRequest,
         caller: Caller<'_>,
     ) -> Result<Vec<String>, CommandError> {
         let until =
-            self.host.runtime().now().plus(Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)));
-        let moving = read_move(&self.host.image(), request)?;
+            self.shard.runtime.now().plus(Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)));
+        let moving = read_move(&self.shard.image(), request)?;
         let (epochs, messages) = (BTreeMap::new(), Vec::new());
         let mut promotion = Promotion { mirrors: self, request, caller, until, epochs, messages, moving, around: None };
         promotion.check_rewinds()?;
@@ -140,14 +139,9 @@ impl<H: MirrorHost> Mirrors<H> {
     }
 
     /// Tells a move which topics of this cluster its groups may have read at the source.
-    pub(super) async fn find_own_topics(
-        &self,
-        name: &str,
-        source: &Source<H>,
-        moving: &mut Move,
-    ) -> Result<(), String> {
+    pub(super) async fn find_own_topics(&self, name: &str, source: &Source, moving: &mut Move) -> Result<(), String> {
         if !moving.waiting.is_empty() {
-            let (handover, image) = (self.handover(name, source).await?, self.host.image());
+            let (handover, image) = (self.handover(name, source).await?, self.shard.image());
             let own = handover.mirrored.iter().filter_map(|id| Some(image.topic_by_id(TopicId(*id))?.name.to_string()));
             moving.own_topics = own.filter(|_| moving.waiting.iter().any(|id| handover.moved.contains(id))).collect();
         }
@@ -158,11 +152,11 @@ impl<H: MirrorHost> Mirrors<H> {
     pub(super) async fn check_dead_letters(
         &self,
         (name, link): (&str, &Link),
-        (source, cluster): (&Source<H>, &Cluster),
+        (source, cluster): (&Source, &Cluster),
     ) -> Result<(), CommandError> {
         // Other brokers have just copied the settings of their groups.
-        self.host.catch_up(SUBMIT_TIMEOUT_MS).await?;
-        let image = self.host.image();
+        self.shard.catch_up(SUBMIT_TIMEOUT_MS).await?;
+        let image = self.shard.image();
         let stuck = Move::with_letters_elsewhere(&image, (name, link));
         if stuck.is_empty() {
             return Ok(());
@@ -190,7 +184,7 @@ impl<H: MirrorHost> Mirrors<H> {
         mut last: LastCopy,
         around: &Surroundings,
     ) -> Result<Vec<String>, String> {
-        let (others, mut notes) = (Move::other_links(&self.host.image(), name, &last.groups, around), Vec::new());
+        let (others, mut notes) = (Move::other_links(&self.shard.image(), name, &last.groups, around), Vec::new());
         // An empty request would stand for the whole mirror.
         if last.topics.is_empty() && last.groups.is_empty() {
             return Ok(notes);
@@ -217,17 +211,17 @@ impl<H: MirrorHost> Mirrors<H> {
                 Err(invalid(format!("Cannot read the groups: {why}. Try again.")))
             }
             around => Ok(around.unwrap_or_else(|_| {
-                let topics = self.host.image().visible_topics().map(|topic| topic.name.to_string()).collect();
+                let topics = self.shard.image().visible_topics().map(|topic| topic.name.to_string()).collect();
                 Surroundings { topics, ..Surroundings::default() }
             })),
         }
     }
 }
 
-impl<H: MirrorHost> Promotion<'_, H> {
+impl Promotion<'_> {
     /// Returns the requested topics whose state is `wanted`.
     fn topics(&self, wanted: impl Fn(&TopicState) -> bool) -> Result<Topics, CommandError> {
-        let (image, AlterMirrorRequest { name, topics, .. }) = (self.mirrors.host.image(), self.request);
+        let (image, AlterMirrorRequest { name, topics, .. }) = (self.mirrors.shard.image(), self.request);
         let all = image
             .mirrors
             .topics_of(name)
@@ -269,19 +263,19 @@ impl<H: MirrorHost> Promotion<'_, H> {
 
     /// Returns true if the command will record a move, after which the source no longer changes its ACLs and quotas.
     fn records_move(&self) -> bool {
-        let image = self.mirrors.host.image();
+        let image = self.mirrors.shard.image();
         let mut moving = self.moving.iter().zip(image.mirrors.links.get(&self.request.name));
         moving.any(|(moving, link)| !moving.is_recorded(&image, link))
     }
 
     fn move_of_whole(&self) -> Option<Move> {
-        self.moving.is_none().then(|| Move::of_whole(&self.mirrors.host.image(), &self.request.name)).flatten()
+        self.moving.is_none().then(|| Move::of_whole(&self.mirrors.shard.image(), &self.request.name)).flatten()
     }
 
     /// Copies ACLs and quotas for the last time. A move holds for all mirrors of its source, so each of them does.
-    async fn copy_last_rights(&self, (source, cluster): (&Source<H>, &Cluster)) -> Result<(), String> {
-        let (host, own) = (&*self.mirrors.host, &self.request.name);
-        let (image, records_move) = (host.image(), self.records_move() || self.move_of_whole().is_some());
+    async fn copy_last_rights(&self, (source, cluster): (&Source, &Cluster)) -> Result<(), String> {
+        let (shard, own) = (&*self.mirrors.shard, &self.request.name);
+        let (image, records_move) = (shard.image(), self.records_move() || self.move_of_whole().is_some());
         let id = &find_link(&image, own).map_err(|error| error.message)?.source_cluster_id;
         let mut paused = Vec::new();
         for (name, link) in image.mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == *id) {
@@ -293,14 +287,14 @@ impl<H: MirrorHost> Promotion<'_, H> {
             if name == own {
                 self.mirrors.follow_rights((name, link), (source, cluster), &mut left).await?;
             } else if link.state == LinkState::Active {
-                let other = Source::new(host, name, link)?;
+                let other = Source::new(shard, name, link)?;
                 self.mirrors
                     .follow_rights((name, link), (&other, &other.metadata(Listing::All).await?), &mut left)
                     .await?;
             }
             left.failures.pop().map_or(Ok(()), Err)?;
             // The controller ignores the copies of a paused mirror.
-            if host.image().mirrors.links.get(name).is_some_and(|link| link.state == LinkState::Paused) {
+            if shard.image().mirrors.links.get(name).is_some_and(|link| link.state == LinkState::Paused) {
                 paused.push(name);
             }
         }
@@ -312,7 +306,7 @@ impl<H: MirrorHost> Promotion<'_, H> {
 
     /// Returns true if another mirror holds an ACL or a quota that concerns the application.
     fn needs_copies_of(&self, other: &str) -> bool {
-        let (image, name, unknown) = (self.mirrors.host.image(), self.request.name.as_str(), Surroundings::default());
+        let (image, name, unknown) = (self.mirrors.shard.image(), self.request.name.as_str(), Surroundings::default());
         let whole = self.move_of_whole();
         self.moving.as_ref().or(whole.as_ref()).zip(image.mirrors.links.get(name)).is_none_or(|(moving, link)| {
             let (application, _) = moving.decide(&image, (name, link), self.around.as_ref().unwrap_or(&unknown));
@@ -322,7 +316,7 @@ impl<H: MirrorHost> Promotion<'_, H> {
 
     /// Checks the groups that move, and adds their internal topics.
     fn take_in(&mut self, around: &Surroundings) -> Result<(), CommandError> {
-        let (image, is_strict) = (self.mirrors.host.image(), self.is_strict());
+        let (image, is_strict) = (self.mirrors.shard.image(), self.is_strict());
         if let Some(moving) = &mut self.moving {
             moving.check(&image, &self.request.name, around, is_strict).map_err(invalid)?;
             moving.add_internal_topics(&image, &self.request.name, around);
@@ -332,7 +326,7 @@ impl<H: MirrorHost> Promotion<'_, H> {
 
     /// Returns the application to record; `None` if there is nothing new, or if the feature level has no such record.
     async fn application(&mut self) -> Result<Option<Application>, CommandError> {
-        let (name, image) = (self.request.name.as_str(), self.mirrors.host.image());
+        let (name, image) = (self.request.name.as_str(), self.mirrors.shard.image());
         let link = find_link(&image, name)?;
         if let Some(whole) = self.move_of_whole() {
             let around = self.mirrors.survey_without_source(name, &whole, false).await?;
@@ -366,20 +360,20 @@ impl<H: MirrorHost> Promotion<'_, H> {
 
     /// Waits a moment, or fails with the reason for the wait if the time is up.
     async fn wait(&self, why: &str, outcome: &str) -> Result<(), CommandError> {
-        let host = &self.mirrors.host;
-        if host.runtime().now() >= self.until || host.shutdown().is_requested() {
+        let shard = &self.mirrors.shard;
+        if shard.runtime.now() >= self.until || shard.shutdown.is_requested() {
             return Err(CommandError::new(
                 ErrorCode::RequestTimedOut,
                 format!("The promotion timed out: {why}. {outcome}"),
             ));
         }
-        host.runtime().sleep(POLL).await;
+        shard.runtime.sleep(POLL).await;
         Ok(())
     }
 
     /// Returns the topics whose subjects the registry must keep; `None` if the source will change no more schemas here.
     fn with_shared_schemas(&self, topics: &Topics) -> Result<Option<Vec<String>>, CommandError> {
-        let (image, name) = (self.mirrors.host.image(), self.request.name.as_str());
+        let (image, name) = (self.mirrors.shard.image(), self.request.name.as_str());
         let is_shared =
             !topics.is_empty() && stay_shared(&image, (name, find_link(&image, name)?), self.moving.is_some());
         Ok(is_shared.then(|| topics.keys().map(ToString::to_string).collect()))
@@ -423,7 +417,7 @@ impl<H: MirrorHost> Promotion<'_, H> {
     /// Returns the ends of the source, once this cluster has all its records and group offsets.
     async fn catch_up(&mut self) -> Result<Ends, CommandError> {
         let (mirrors, name) = (self.mirrors, self.request.name.as_str());
-        let link = find_link(&mirrors.host.image(), name)?.clone();
+        let link = find_link(&mirrors.shard.image(), name)?.clone();
         let has_begun = self.moving.is_some() || !self.topics(|state| *state == TopicState::Promoting)?.is_empty();
         let is_resumed = has_begun && self.pending()?.is_empty() && !self.records_move();
         if (is_resumed || link.state == LinkState::Promoted) && self.with_groups().is_none() {
@@ -435,7 +429,7 @@ impl<H: MirrorHost> Promotion<'_, H> {
             )));
         }
         let unreachable = |why: String| invalid(format!("{why}. If the source is gone, use --force."));
-        let source = Source::new(&*mirrors.host, name, &link).map_err(invalid)?;
+        let source = Source::new(&mirrors.shard, name, &link).map_err(invalid)?;
         let cluster = source.metadata(Listing::All).await.map_err(unreachable)?;
         if let Some(moving) = &mut self.moving {
             mirrors.find_own_topics(name, &source, moving).await.map_err(unreachable)?;
@@ -463,12 +457,12 @@ impl<H: MirrorHost> Promotion<'_, H> {
         let must_be_decided = self.is_strict() && self.moving.is_none();
         if must_be_decided {
             check_decided(&left.undecided)?;
-            Move::check_whole(&mirrors.host.image(), (name, &link)).map_err(invalid)?;
+            Move::check_whole(&mirrors.shard.image(), (name, &link)).map_err(invalid)?;
         }
         self.messages.extend(left.into_messages());
         self.take_in(&around)?;
         let mut is_prepared = false;
-        let mut quiet = (Position::default(), mirrors.host.runtime().now());
+        let mut quiet = (Position::default(), mirrors.shard.runtime.now());
         loop {
             self.caller.check_waits()?;
             let topics = self.pending()?;
@@ -489,7 +483,7 @@ impl<H: MirrorHost> Promotion<'_, H> {
             }
             // A topic that the groups use may have stopped meanwhile, or be new to them, as in the settings that were just copied.
             if let Some(around) = self.with_groups().and(self.around.clone()) {
-                mirrors.host.catch_up(SUBMIT_TIMEOUT_MS).await?;
+                mirrors.shard.catch_up(SUBMIT_TIMEOUT_MS).await?;
                 self.take_in(&around)?;
                 if self.pending()? != topics {
                     continue;
@@ -521,7 +515,7 @@ impl<H: MirrorHost> Promotion<'_, H> {
     }
 
     fn check_states(&self, topics: &Topics) -> Result<(), CommandError> {
-        let image = self.mirrors.host.image();
+        let image = self.mirrors.shard.image();
         for (name, mirrored) in topics.iter().filter_map(|(name, id)| Some((name, image.mirrors.topic(*id)?))) {
             if let TopicState::Stopped(why) = &mirrored.state {
                 return Err(invalid(format!(
@@ -535,9 +529,9 @@ impl<H: MirrorHost> Promotion<'_, H> {
         Ok(())
     }
 
-    async fn source_ends(&mut self, source: &Source<H>, topics: &Topics) -> Result<Ends, String> {
+    async fn source_ends(&mut self, source: &Source, topics: &Topics) -> Result<Ends, String> {
         let names: Vec<Arc<str>> = topics.keys().cloned().collect();
-        let (cluster, image) = (source.metadata(Listing::Named(&names)).await?, self.mirrors.host.image());
+        let (cluster, image) = (source.metadata(Listing::Named(&names)).await?, self.mirrors.shard.image());
         for (name, id, topic) in topics.iter().filter_map(|(name, id)| Some((name, id, cluster.topics.get(&**name)?))) {
             if image.mirrors.topic(*id).is_some_and(|mirrored| topic.replaces(mirrored.source_id)) {
                 return Err(format!("{name}: {CREATED_AGAIN}"));
@@ -547,11 +541,7 @@ impl<H: MirrorHost> Promotion<'_, H> {
         source.ends(&cluster, &names).await
     }
 
-    async fn position(
-        &mut self,
-        (source, cluster): (&Source<H>, &Cluster),
-        topics: &Topics,
-    ) -> Result<Position, String> {
+    async fn position(&mut self, (source, cluster): (&Source, &Cluster), topics: &Topics) -> Result<Position, String> {
         let mut groups = Vec::new();
         if let Some(moving) = self.with_groups() {
             let (mut around, _) = source.survey(cluster, Wanted { named: &moving.named.groups, others: false }).await?;
@@ -564,11 +554,11 @@ impl<H: MirrorHost> Promotion<'_, H> {
     /// `quiet` holds the position of the source, and since when it has been the same. Returns notes about groups.
     async fn try_to_catch_up(
         &mut self,
-        (source, cluster): (&Source<H>, &Cluster),
+        (source, cluster): (&Source, &Cluster),
         topics: &Topics,
         quiet: &mut (Position, Monotonic),
     ) -> Result<Vec<String>, String> {
-        let runtime = self.mirrors.host.runtime();
+        let runtime = &self.mirrors.shard.runtime;
         let position = self.position((source, cluster), topics).await?;
         let why = position.why_not(&quiet.0);
         if position != quiet.0 {
@@ -594,11 +584,11 @@ impl<H: MirrorHost> Promotion<'_, H> {
 
     async fn copy_last_offsets(
         &mut self,
-        (source, cluster): (&Source<H>, &Cluster),
+        (source, cluster): (&Source, &Cluster),
         topics: &Topics,
         ends: &Ends,
     ) -> Result<Vec<String>, String> {
-        let (name, image) = (self.request.name.clone(), self.mirrors.host.image());
+        let (name, image) = (self.request.name.clone(), self.mirrors.shard.image());
         let Some(moving) = &self.moving else {
             let request = AlterMirrorRequest { action: Action::CopyOffsets as i8, name, ..Default::default() };
             return self.mirrors.commit_on_all_brokers(&request).await;
@@ -624,15 +614,15 @@ impl<H: MirrorHost> Promotion<'_, H> {
     }
 
     async fn finish(&mut self, ends: Ends, application: Option<Application>) -> Result<(), CommandError> {
-        let (host, name) = (&*self.mirrors.host, self.request.name.as_str());
+        let (shard, name) = (&*self.mirrors.shard, self.request.name.as_str());
         let pending = self.pending()?;
         let ends = ends.into_iter().filter_map(|(topic, ends)| Some((*pending.get(&topic)?, ends)));
         let command = match application {
             Some(application) => MirrorCommand::BeginMove(ends.collect(), Box::new(application)),
             None => MirrorCommand::BeginPromotion(ends.collect()),
         };
-        submit(host, name, command).await?;
-        self.until = self.until.max(host.runtime().now().plus(SEALED_WITHIN));
+        submit(shard, name, command).await?;
+        self.until = self.until.max(shard.runtime.now().plus(SEALED_WITHIN));
         let topics = self.topics(|state| *state == TopicState::Promoting)?;
         loop {
             let rows = self.rows(&topics).await?;
@@ -658,8 +648,8 @@ impl<H: MirrorHost> Promotion<'_, H> {
             self.messages.push(why);
         }
         let epochs = topics.values().map(|id| (*id, self.epochs.get(id).copied().unwrap_or_default())).collect();
-        let (ends_link, now_ms) = (self.moving.is_none(), host.runtime().wall_ms());
-        submit(host, name, MirrorCommand::EndPromotion { topics: epochs, ends_link, now_ms }).await?;
+        let (ends_link, now_ms) = (self.moving.is_none(), shard.runtime.wall_ms());
+        submit(shard, name, MirrorCommand::EndPromotion { topics: epochs, ends_link, now_ms }).await?;
         self.messages.push(format!("Promoted topics: {}", topics.len()));
         Ok(())
     }

@@ -13,7 +13,6 @@ use super::source_error::{SourceError, check};
 use super::source_survey::Wanted;
 use crate::application::{Move, Surroundings};
 use crate::first_few;
-use crate::host::MirrorHost;
 use crate::options::LastCopy;
 use crate::source_activity::{Member, Preview, Producer, Reader, Writers};
 use crate::source_response_parsing::Cluster;
@@ -51,25 +50,25 @@ fn is_passing(why: &str) -> bool {
     why.contains(COORDINATORS_CHANGED) || codes.iter().any(|code| why.contains(code.name()))
 }
 
-impl<H: MirrorHost> Mirrors<H> {
+impl Mirrors {
     pub(crate) async fn preview(self: &Rc<Self>, request: &AlterMirrorRequest) -> Result<Preview, CommandError> {
-        let until = self.host.runtime().now().plus(COORDINATORS_WITHIN);
+        let until = self.shard.runtime.now().plus(COORDINATORS_WITHIN);
         loop {
             let result = Box::pin(self.try_preview(request)).await;
             let may_pass = match &result {
                 Ok(preview) => preview.not_checked.iter().any(|what| is_passing(what)),
                 Err(error) => is_passing(&error.message),
             };
-            if !may_pass || self.host.runtime().now() >= until || self.host.shutdown().is_requested() {
+            if !may_pass || self.shard.runtime.now() >= until || self.shard.shutdown.is_requested() {
                 return result;
             }
-            self.host.runtime().sleep(RETRY).await;
+            self.shard.runtime.sleep(RETRY).await;
         }
     }
 
     async fn try_preview(self: &Rc<Self>, request: &AlterMirrorRequest) -> Result<Preview, CommandError> {
-        self.host.catch_up(SUBMIT_TIMEOUT_MS).await?;
-        let (name, image) = (request.name.as_str(), self.host.image());
+        self.shard.catch_up(SUBMIT_TIMEOUT_MS).await?;
+        let (name, image) = (request.name.as_str(), self.shard.image());
         let (link, mut moving) = (find_link(&image, name)?, read_move(&image, request)?);
         let (is_forced, mut preview) = (request.flags & flag::FORCE != 0, Preview::default());
         let is_strict = request.flags & (flag::IGNORE_WARNINGS | flag::FORCE) == 0;
@@ -160,8 +159,8 @@ impl<H: MirrorHost> Mirrors<H> {
         (name, link): (&str, &Link),
         named: &BTreeSet<String>,
         preview: &mut Preview,
-    ) -> Result<((Source<H>, Cluster, Surroundings), BTreeSet<String>), String> {
-        let source = Source::new(&*self.host, name, link)?;
+    ) -> Result<((Source, Cluster, Surroundings), BTreeSet<String>), String> {
+        let source = Source::new(&self.shard, name, link)?;
         let cluster = source.metadata(Listing::All).await?;
         let (mut around, groups) = source.survey(&cluster, Wanted { named, others: true }).await?;
         preview.not_checked.extend(groups.failure.map(|why| format!("some groups; {why}")));
@@ -193,7 +192,7 @@ impl<H: MirrorHost> Mirrors<H> {
     /// Client ids are known only while the members run, so the promotion itself cannot find them.
     fn advise_on_client_ids(&self, moving: Option<&Move>, preview: &mut Preview) {
         let Some(Move { named, .. }) = moving else { return };
-        let image = self.host.image();
+        let image = self.shard.image();
         let own = preview.readers.iter().filter(|reader| named.groups.contains(&reader.group));
         let ids: BTreeSet<&String> = own.flat_map(|reader| &reader.members).map(|member| &member.client_id).collect();
         let limited = image.security.quotas.iter().filter_map(|(entity, _)| match &entity.client_id {
@@ -211,7 +210,7 @@ impl<H: MirrorHost> Mirrors<H> {
 
     async fn look_at_writers(
         &self,
-        (source, cluster): (&Source<H>, &Cluster),
+        (source, cluster): (&Source, &Cluster),
         topics: &BTreeSet<String>,
         preview: &mut Preview,
     ) {
@@ -221,7 +220,7 @@ impl<H: MirrorHost> Mirrors<H> {
         }
         let growth = async {
             let before = source.ends(cluster, &names).await?;
-            self.host.runtime().sleep(WATCH).await;
+            self.shard.runtime.sleep(WATCH).await;
             Ok::<_, String>((before, source.ends(cluster, &names).await?))
         };
         let (before, after) = growth.await.unwrap_or_else(|why| {
@@ -250,7 +249,7 @@ impl<H: MirrorHost> Mirrors<H> {
     }
 }
 
-impl<H: MirrorHost> Source<H> {
+impl Source {
     /// Adds the members of a group, and the topics that are assigned to them. Each type of group has an API of its own.
     async fn add_members(&self, group: &Group, broker: i32, reader: &mut Reader) -> Result<(), SourceError> {
         let ids = || vec![GroupId(text(&group.id))];

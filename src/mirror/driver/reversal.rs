@@ -8,7 +8,6 @@ use super::source_client::Source;
 use super::source_error::SourceError;
 use crate::copied_acls_and_quotas::Copies;
 use crate::group_offset_ownership::Handover;
-use crate::host::MirrorHost;
 use crate::topic_selection::Selection;
 use crate::{first_few, reversal};
 use coreline_cluster::controller::CommandError;
@@ -22,20 +21,20 @@ use std::time::Duration;
 
 const POLL: Duration = Duration::from_millis(100);
 
-impl<H: MirrorHost> Mirrors<H> {
+impl Mirrors {
     /// Describes the topics, ACLs and quotas that are or were mirrored from a cluster.
     pub(crate) async fn origins(&self, cluster_id: &str) -> Result<DescribeMirrorResponse, CommandError> {
-        self.host.catch_up(SUBMIT_TIMEOUT_MS).await?;
-        let image = self.host.image();
-        let allows_without_acl = self.host.config().authorizer().is_some_and(|rules| rules.allows_without_acl);
+        self.shard.catch_up(SUBMIT_TIMEOUT_MS).await?;
+        let image = self.shard.image();
+        let allows_without_acl = self.shard.config.authorizer().is_some_and(|rules| rules.allows_without_acl);
         let copies = Copies { allows_without_acl, ..Copies::of(&image, cluster_id) };
         let (origins, details_json) = (reversal::origins(&image, cluster_id), Appended(copies.encode()));
         Ok(DescribeMirrorResponse { origins, details_json, ..Default::default() })
     }
 
     /// Asks the source of a reversed link what had moved there. Other links have no use for it.
-    pub(super) async fn handover(&self, name: &str, source: &Source<H>) -> Result<Handover, SourceError> {
-        let image = self.host.image();
+    pub(super) async fn handover(&self, name: &str, source: &Source) -> Result<Handover, SourceError> {
+        let image = self.shard.image();
         let reversed = image.mirrors.topics_of(name).filter(|(_, topic)| !topic.rewinds.is_empty());
         let topics: Vec<&str> = reversed.filter_map(|(id, _)| Some(&*image.topic_by_id(id)?.name)).take(10).collect();
         if topics.is_empty() {
@@ -50,12 +49,12 @@ impl<H: MirrorHost> Mirrors<H> {
         request: &AlterMirrorRequest,
         caller: Caller<'_>,
     ) -> Result<Vec<String>, CommandError> {
-        let (host, name) = (&*self.host, request.name.as_str());
-        let until = host.runtime().now().plus(Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)));
+        let (shard, name) = (&*self.shard, request.name.as_str());
+        let until = shard.runtime.now().plus(Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)));
         let mut messages = self.begin_reversal(request, caller).await?;
         let mut obstacle = None;
-        while host.image().mirrors.topics_of(name).any(|(_, topic)| topic.state == TopicState::Rewinding) {
-            if host.runtime().now() >= until || host.shutdown().is_requested() || (caller.is_gone)() {
+        while shard.image().mirrors.topics_of(name).any(|(_, topic)| topic.state == TopicState::Rewinding) {
+            if shard.runtime.now() >= until || shard.shutdown.is_requested() || (caller.is_gone)() {
                 let problems = self.describe(name).await?.problems;
                 let why = obstacle.or(problems.into_iter().next()).unwrap_or("not all leaders are done".to_owned());
                 let message = format!(
@@ -64,10 +63,10 @@ impl<H: MirrorHost> Mirrors<H> {
                 );
                 return Err(CommandError::new(ErrorCode::RequestTimedOut, message));
             }
-            host.runtime().sleep(POLL).await;
+            shard.runtime.sleep(POLL).await;
             obstacle = self.end_rewinds(name).await.err();
         }
-        let (image, mut count) = (host.image(), 0);
+        let (image, mut count) = (shard.image(), 0);
         for (id, topic) in image.mirrors.topics_of(name).filter(|(_, t)| !t.rewinds.is_empty()) {
             let Some(local) = image.topic_by_id(id).filter(|_| topic.state != TopicState::Promoted) else { continue };
             messages.extend(reversal::set_aside(&local.name, topic));
@@ -87,9 +86,9 @@ impl<H: MirrorHost> Mirrors<H> {
         let (source, cluster) = self.connect(name, &mut link).await?;
         let selection = Selection::of(&link).map_err(invalid)?;
         let (topic, _) = selection.topics(&cluster).next().ok_or_else(|| invalid("No topic of the source matches."))?;
-        let origins = source.origins(&self.host.image().cluster_id, &[topic]).await.map_err(invalid)?;
+        let origins = source.origins(&self.shard.image().cluster_id, &[topic]).await.map_err(invalid)?;
         let origins = origins.ok_or_else(|| invalid("Only a mirror between two Coreline clusters can be reversed."))?;
-        let image = self.host.image();
+        let image = self.shard.image();
         let (topics, mut refusals) = reversal::reversible(&image, &selection, &cluster, &origins.origins);
         let has_begun = image.mirrors.links.get(name).is_some_and(|known| known.source_cluster_id == cluster.id)
             && image.mirrors.topics_of(name).any(|(_, t)| !t.rewinds.is_empty() && t.state != TopicState::Promoted);
@@ -106,7 +105,7 @@ impl<H: MirrorHost> Mirrors<H> {
                     .collect());
             }
             caller.check_waits()?;
-            let done = submit(&*self.host, name, MirrorCommand::Reverse(Box::new(link), topics)).await?;
+            let done = submit(&self.shard, name, MirrorCommand::Reverse(Box::new(link), topics)).await?;
             refusals.extend(done.into_iter().filter(|text| text.starts_with(FOLLOWS_AGAIN)));
         } else if !has_begun && !refusals.is_empty() {
             return Err(invalid(format!("There is nothing to reverse. {}.", first_few(&refusals, "; "))));
@@ -123,7 +122,7 @@ impl<H: MirrorHost> Mirrors<H> {
 
     /// Rewinds the group offsets of the topics whose partitions are all rewound, and lets these topics follow the source.
     pub(super) async fn end_rewinds(self: &Rc<Self>, name: &str) -> Result<(), String> {
-        let (image, mut ids, mut topics) = (self.host.image(), Vec::new(), Vec::new());
+        let (image, mut ids, mut topics) = (self.shard.image(), Vec::new(), Vec::new());
         for (id, topic) in image.mirrors.topics_of(name).filter(|(_, topic)| topic.state == TopicState::Rewinding) {
             if topic.rewinds.iter().all(|rewind| rewind.is_done) {
                 ids.push(id);
@@ -137,7 +136,7 @@ impl<H: MirrorHost> Mirrors<H> {
             self.commit_on_all_brokers(&request).await.map_err(|why| format!("cannot rewind group offsets: {why}"))?;
         }
         if !ids.is_empty() {
-            submit(&*self.host, name, MirrorCommand::EndRewind(ids)).await.map_err(|error| error.message)?;
+            submit(&self.shard, name, MirrorCommand::EndRewind(ids)).await.map_err(|error| error.message)?;
         }
         Ok(())
     }

@@ -4,7 +4,6 @@ use super::commands::submit;
 use super::fetcher::is_routine;
 use super::mirror_on_shard::Running;
 use super::partition::{Duty, Partition};
-use crate::host::MirrorHost;
 use crate::reversal::{Next, next_step};
 use coreline_cluster::controller::commands::{MirrorCommand, RewindStep};
 use coreline_cluster::controller::mirrors::SetAside;
@@ -22,11 +21,11 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// The pause after a round without progress: a copy that fails may be large.
 const RETRY: Duration = Duration::from_secs(1);
 
-impl<H: MirrorHost> Running<H> {
+impl Running {
     pub(super) async fn keep_rewinding(self: Rc<Self>) {
         loop {
             let has_work = self.has_work.notified();
-            let is_pending = |id| self.host.look(|image| image.mirrors.pending_rewind(id).is_some());
+            let is_pending = |id| self.shard.controller.look(|image| image.mirrors.pending_rewind(id).is_some());
             let pending = self.select(|partition| partition.duty.get() == Duty::Rewind && is_pending(partition.id));
             if pending.is_empty() {
                 has_work.await;
@@ -39,12 +38,12 @@ impl<H: MirrorHost> Running<H> {
                 if steps.is_empty() {
                     continue;
                 }
-                match submit(&*self.host, &self.name, MirrorCommand::Rewind(steps)).await {
+                match submit(&self.shard, &self.name, MirrorCommand::Rewind(steps)).await {
                     Ok(_) => pause = PAUSE,
                     Err(error) => self.note_problem(error.message),
                 }
             }
-            self.host.runtime().sleep(pause).await;
+            self.shard.runtime.sleep(pause).await;
         }
     }
 
@@ -59,21 +58,21 @@ impl<H: MirrorHost> Running<H> {
 
     /// Takes the next step. Returns `None` if it is too early or too late for one.
     async fn step(&self, partition: &Partition) -> Result<Option<RewindStep>, ReadError> {
-        let (host, id, leader_epoch) = (&*self.host, partition.id, partition.epoch);
-        let ends = host.load_end_offsets(id).await?;
-        let (image, broker) = (host.image(), host.node_id());
+        let (shard, id, leader_epoch) = (&*self.shard, partition.id, partition.epoch);
+        let ends = shard.store.log(id).load_end_offsets().await?;
+        let (image, broker) = (shard.image(), shard.node_id());
         let Some((topic, rewind)) = image.topic_by_id(id.topic).zip(image.mirrors.pending_rewind(id)) else {
             return Ok(None);
         };
-        if ends.committed != ends.log_end || host.is_moving(id) {
+        if ends.committed != ends.log_end || shard.gate.is_closed(id) {
             return Ok(None);
         }
-        let is_compacted = topic_config(host.config(), &image, topic).0.compacted;
+        let is_compacted = topic_config(&shard.config, &image, topic).0.compacted;
         let copy = match next_step(rewind, broker, ends.log_end.0, is_compacted) {
             Next::SetAside(from) => {
-                let (directory, offsets) = host.set_aside(id, leader_epoch, Offset(from)).await?;
+                let (directory, offsets) = shard.store.log(id).set_aside(leader_epoch, Offset(from)).await?;
                 let (directory, start, end) = (directory.display().to_string(), offsets.start.0, offsets.end.0);
-                tracing::warn!(target: "coreline_broker::mirror::rewinding",
+                tracing::warn!(
                     mirror = self.name,
                     partition = image.partition_name(id),
                     "records from offset {} on were never mirrored, and will be removed: a copy is in {directory}",
@@ -82,12 +81,12 @@ impl<H: MirrorHost> Running<H> {
                 Some(SetAside { broker, directory, start, end })
             }
             Next::Truncate(to) => {
-                host.rewind(id, leader_epoch, Offset(to)).await?;
+                shard.store.log(id).rewind(leader_epoch, Offset(to)).await?;
                 None
             }
             Next::Finish => {
                 // The segment may have more than the log, and nothing looks at it after this step.
-                host.rewind(id, leader_epoch, ends.log_end).await?;
+                shard.store.log(id).rewind(leader_epoch, ends.log_end).await?;
                 None
             }
         };

@@ -4,7 +4,6 @@ use super::Mirrors;
 use super::commands::submit;
 use super::source_client::{Listing, Source};
 use super::source_error::SourceError;
-use crate::host::MirrorHost;
 use crate::shared_schemas::{IDS_DIFFER, lost_changes, outlasts_mirror};
 use crate::source_response_parsing::Cluster;
 use coreline_cluster::controller::CommandError;
@@ -21,10 +20,10 @@ use std::time::Duration;
 const READ_WITHIN: Duration = Duration::from_secs(5);
 const KEPT_WITHIN: Duration = Duration::from_secs(30);
 
-impl<H: MirrorHost> Mirrors<H> {
+impl Mirrors {
     /// Returns true if the source's `_schemas` is a copy of the one here, and has no records of its own.
-    pub(super) async fn has_copy_of_schemas(&self, source: &Source<H>, cluster: &Cluster) -> Result<bool, SourceError> {
-        let image = self.host.image();
+    pub(super) async fn has_copy_of_schemas(&self, source: &Source, cluster: &Cluster) -> Result<bool, SourceError> {
+        let image = self.shard.image();
         let Some((here, there)) = image.topic(TOPIC).zip(cluster.topics.get(TOPIC)) else { return Ok(false) };
         let origins = source.origins(&image.cluster_id, &[TOPIC]).await?.unwrap_or_default().origins;
         Ok(match origins.iter().find(|origin| (origin.id, origin.source_id) == (there.id, here.id.0)) {
@@ -37,16 +36,16 @@ impl<H: MirrorHost> Mirrors<H> {
 
     /// Describes an id that has two schemas, or that this cluster has lost. The registry of this node reads its topics for that, if
     /// it has not begun to.
-    pub(super) async fn conflict_of_schemas(&self, source: &Source<H>, cluster: &Cluster) -> Option<String> {
-        local_logs(&self.host.image()).next()?;
-        let mut own: Vec<Arc<str>> = own_log(&self.host.image()).iter().map(|log| log.to_string().into()).collect();
+    pub(super) async fn conflict_of_schemas(&self, source: &Source, cluster: &Cluster) -> Option<String> {
+        local_logs(&self.shard.image()).next()?;
+        let mut own: Vec<Arc<str>> = own_log(&self.shard.image()).iter().map(|log| log.to_string().into()).collect();
         // At a source other than Coreline, any client could have created a topic with that name.
         own.retain(|name| cluster.topics.get(&**name).is_some_and(|topic| topic.is_internal));
         // First, so that the log here cannot be behind its copy. The next round asks again after a failure.
         let copy = source.ends(cluster, &own).await.unwrap_or_default().pop_first();
-        let schemas = self.host.schemas();
+        let schemas = self.shard.store.schemas();
         let is_current = matches!(
-            select(pin!(schemas.refreshed()), pin!(self.host.runtime().sleep(READ_WITHIN))).await,
+            select(pin!(schemas.refreshed()), pin!(self.shard.runtime.sleep(READ_WITHIN))).await,
             Either::Left((true, _))
         );
         if let Some(trouble) = schemas.trouble().filter(|trouble| trouble.needs_operator) {
@@ -57,8 +56,8 @@ impl<H: MirrorHost> Mirrors<H> {
     }
 
     /// Checks that the mirrors of a source have copied what the topics of its registry have now.
-    pub(super) async fn check_schemas_arrived(self: &Rc<Self>, source: &Source<H>, id: &str) -> Result<(), String> {
-        let image = self.host.image();
+    pub(super) async fn check_schemas_arrived(self: &Rc<Self>, source: &Source, id: &str) -> Result<(), String> {
+        let image = self.shard.image();
         for (link, _) in image.mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == id) {
             let copied = image.mirrors.topics_of(link).filter(|(id, _)| image.mirrors.read_only(*id).is_some());
             let names = copied.filter_map(|(id, _)| Some(Arc::clone(&image.topic_by_id(id)?.name)));
@@ -84,7 +83,7 @@ impl<H: MirrorHost> Mirrors<H> {
     /// Ends the mirroring of the registry's topics that [outlast](outlasts_mirror) a link. Nothing will write them, so they need
     /// no markers.
     pub(super) async fn leave_schemas(self: &Rc<Self>, name: &str) -> Result<(), CommandError> {
-        let (host, image) = (&*self.host, self.host.image());
+        let (shard, image) = (&*self.shard, self.shard.image());
         if own_log(&image).is_none() {
             return Ok(());
         }
@@ -95,9 +94,9 @@ impl<H: MirrorHost> Mirrors<H> {
         });
         let ends: Vec<_> = ends.collect();
         let topics = ends.iter().map(|(id, _)| (*id, LeaderEpoch::default())).collect();
-        submit(host, name, MirrorCommand::BeginPromotion(ends)).await?;
-        let now_ms = host.runtime().wall_ms();
-        submit(host, name, MirrorCommand::EndPromotion { topics, ends_link: false, now_ms }).await.map(drop)
+        submit(shard, name, MirrorCommand::BeginPromotion(ends)).await?;
+        let now_ms = shard.runtime.wall_ms();
+        submit(shard, name, MirrorCommand::EndPromotion { topics, ends_link: false, now_ms }).await.map(drop)
     }
 
     /// Creates the local log, so that new ids come from this cluster's range, and shows that the registry can write it. No subject
@@ -115,7 +114,7 @@ impl<H: MirrorHost> Mirrors<H> {
 
     /// Lets the subjects of some topics follow the source again.
     pub(super) async fn release_subjects(&self, topics: &[&String]) -> Result<(), String> {
-        if topics.is_empty() || own_log(&self.host.image()).is_none() {
+        if topics.is_empty() || own_log(&self.shard.image()).is_none() {
             return Ok(());
         }
         self.tell_registry(SubjectMove::Release(topics.iter().copied().cloned().collect())).await.map_err(|why| {
@@ -124,8 +123,8 @@ impl<H: MirrorHost> Mirrors<H> {
     }
 
     async fn tell_registry(&self, change: SubjectMove) -> Result<(), String> {
-        let schemas = self.host.schemas();
-        match select(pin!(schemas.move_subjects(change)), pin!(self.host.runtime().sleep(KEPT_WITHIN))).await {
+        let schemas = self.shard.store.schemas();
+        match select(pin!(schemas.move_subjects(change)), pin!(self.shard.runtime.sleep(KEPT_WITHIN))).await {
             Either::Left((kept, _)) => kept,
             Either::Right(_) => Err("the schema registry does not respond".to_owned()),
         }

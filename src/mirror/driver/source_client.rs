@@ -5,12 +5,11 @@ mod missing_apis;
 use super::source_error::{CallError, SourceError, check};
 use crate::access;
 use crate::fetch_session::Key;
-use crate::host::Connections;
-use crate::host::MirrorHost;
 use crate::source_response_parsing::{Cluster, Settings, cluster_id_of, read_acls, read_quotas};
 use crate::topic_selection::LOCAL_RETENTION;
 use coreline_cluster::controller::commands::SourceSecurity;
 use coreline_cluster::controller::mirrors::{Extras, Link, SourceAccess};
+use coreline_cluster::controller::object_store::production_of;
 use coreline_config::resource_type::TOPIC;
 use coreline_config::{BrokerConfig, Endpoint};
 use coreline_formats::error_code::ErrorCode;
@@ -18,7 +17,8 @@ use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::mirror::{DescribeMirrorRequest, DescribeMirrorResponse};
 use coreline_formats::protocol::source_versions::SourceVersions;
-use coreline_host::NoResponse;
+use coreline_node::Shard;
+use coreline_node::peers::{Connection, Peers};
 use coreline_security::settings::{AllowedPaths, ClientSecurity};
 use futures_util::future::try_join_all;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -32,6 +32,7 @@ use kafka_protocol::protocol::Request;
 use missing_apis::{PERMISSIONS_FROM, STABLE_OFFSETS_FROM, too_old};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -57,8 +58,9 @@ pub(super) enum Listing<'a> {
 }
 
 /// The connections of one shard to a source.
-pub(super) struct Source<H: MirrorHost> {
-    peers: H::Connections,
+pub(super) struct Source {
+    /// A rehearsal has none: it has the credentials of production, and must not use them.
+    peers: Option<Rc<Peers>>,
     access: SourceAccess,
     /// Empty while a new link is being checked.
     cluster_id: String,
@@ -73,8 +75,12 @@ pub(super) struct Source<H: MirrorHost> {
     pub(super) unusable: Option<String>,
 }
 
-fn failed(to: &Endpoint, error: &NoResponse) -> CallError {
+fn failed(to: &Endpoint, error: impl Display) -> CallError {
     CallError::Failed(format!("the request to the source at {to} failed: {error}"))
+}
+
+fn cannot_reach(error: impl Display) -> String {
+    format!("cannot reach the source: {error}")
 }
 
 fn all_settings_of(topic: &str) -> DescribeConfigsResource {
@@ -134,20 +140,23 @@ fn usable_settings(config: &BrokerConfig, stored: &SourceAccess) -> Result<(Vec<
     Ok((bootstrap, security))
 }
 
-impl<H: MirrorHost> Source<H> {
-    pub(super) fn new(host: &H, name: &str, link: &Link) -> Result<Self, String> {
-        let mut source = Self::even_if_unusable(host, name, link);
+impl Source {
+    pub(super) fn new(shard: &Shard, name: &str, link: &Link) -> Result<Self, String> {
+        let mut source = Self::even_if_unusable(shard, name, link);
         source.unusable.take().map_or(Ok(source), Err)
     }
 
     /// As [`Self::new`]. A forced promotion needs a running mirror, but not its source.
-    pub(super) fn even_if_unusable(host: &H, name: &str, link: &Link) -> Self {
-        let (bootstrap, security, unusable) = match usable_settings(host.config(), &link.access) {
+    pub(super) fn even_if_unusable(shard: &Shard, name: &str, link: &Link) -> Self {
+        let (bootstrap, security, unusable) = match usable_settings(&shard.config, &link.access) {
             Ok((bootstrap, security)) => (bootstrap, security, None),
             Err(why) => (Vec::new(), ClientSecurity { tls: None, login: None }, Some(why)),
         };
+        let is_rehearsal = production_of(&shard.image().cluster_id).is_some();
+        let client_id = format!("coreline-mirror-{name}");
+        let connect = || Peers::foreign(shard.runtime.clone(), shard.helpers.clone(), security, client_id);
         Self {
-            peers: host.connections(security, format!("coreline-mirror-{name}")),
+            peers: (!is_rehearsal).then(connect),
             access: link.access.clone(),
             cluster_id: link.source_cluster_id.clone(),
             bootstrap,
@@ -169,14 +178,18 @@ impl<H: MirrorHost> Source<H> {
         self.access == link.access && self.cluster_id == link.source_cluster_id
     }
 
+    fn peers(&self) -> Result<&Rc<Peers>, &'static str> {
+        self.peers.as_ref().ok_or("this cluster is a rehearsal, which contacts no other cluster")
+    }
+
     fn address(&self, broker: i32) -> Result<Endpoint, String> {
         self.brokers.borrow().get(&broker).cloned().ok_or_else(|| format!("broker {broker} of the source is offline"))
     }
 
     /// Opens a connection for one fetcher.
-    pub(super) async fn open(&self, broker: i32) -> Result<<H::Connections as Connections>::Own, String> {
+    pub(super) async fn open(&self, broker: i32) -> Result<Connection, String> {
         let to = self.address(broker)?;
-        self.peers.open(&to, TIMEOUT).await.map_err(|error| format!("cannot reach the source: {error}"))
+        self.peers().map_err(cannot_reach)?.open(&to, TIMEOUT).await.map_err(cannot_reach)
     }
 
     /// Sends a request in the highest version that a broker has. It must not set fields that older versions lack.
@@ -190,12 +203,14 @@ impl<H: MirrorHost> Source<H> {
     }
 
     async fn versions_at(&self, to: &Endpoint) -> Result<Rc<SourceVersions>, CallError> {
-        self.peers.versions(to, TIMEOUT).await.map_err(|error| failed(to, &error))
+        let peers = self.peers().map_err(|why| failed(to, why))?;
+        peers.source_versions(to, TIMEOUT).await.map_err(|error| failed(to, error))
     }
 
     async fn call_at<Q: Request>(&self, to: &Endpoint, request: &Q) -> Result<Q::Response, CallError> {
         let version = self.versions_at(to).await?.choose(Q::KEY).map_err(CallError::Missing)?;
-        self.peers.call(to, version, request, TIMEOUT).await.map_err(|error| failed(to, &error))
+        let peers = self.peers().map_err(|why| failed(to, why))?;
+        peers.call(to, version, request, TIMEOUT).await.map_err(|error| failed(to, error))
     }
 
     /// As [`Self::call`], to any broker.

@@ -4,7 +4,6 @@ use super::offsets_state::Group;
 use super::source_client::{EARLIEST, Listing, Source};
 use super::source_error::{CallError, SourceError, check};
 use crate::fetch_session::Key;
-use crate::host::MirrorHost;
 use coreline_config::resource_type::GROUP;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
@@ -43,7 +42,7 @@ pub(super) struct SourceOffset {
     pub(super) metadata: String,
 }
 
-impl<H: MirrorHost> Source<H> {
+impl Source {
     pub(super) async fn groups(&self, is_final: bool) -> Result<SourceGroups, String> {
         let names = Vec::from_iter(is_final.then(|| OFFSETS_TOPIC.into()));
         let cluster = self.metadata(Listing::Named(&names)).await?;

@@ -7,7 +7,6 @@ use super::mirror_on_shard::Running;
 use super::partition::{Duty, Partition, Step};
 use super::source_client::Listing;
 use super::source_error::{SourceError, check};
-use crate::host::MirrorHost;
 use crate::next_offset_and_batches::{Fault, check_witness};
 use crate::source_response_parsing::{Cluster, Leader};
 use crate::topic_selection::CREATED_AGAIN;
@@ -30,10 +29,10 @@ const RETRY_MAX: Duration = Duration::from_secs(1);
 /// How often the leaders at the source are looked up while fetches succeed.
 const LEADERS_CHECKED_EVERY: Duration = Duration::from_secs(30);
 
-impl<H: MirrorHost> Running<H> {
+impl Running {
     /// Submits verdicts, and hands partitions that begin again to the fetcher of their leader at the source.
     pub(super) async fn keep_routing(self: Rc<Self>) {
-        let (runtime, mut backoff) = (self.host.runtime(), Backoff::new(RETRY_MIN, RETRY_MAX));
+        let (runtime, mut backoff) = (&self.shard.runtime, Backoff::new(RETRY_MIN, RETRY_MAX));
         loop {
             let has_work = self.has_work.notified();
             if self.verdicts.borrow().is_empty() && self.select(|p| p.awaits(Duty::Copy)).is_empty() {
@@ -43,7 +42,7 @@ impl<H: MirrorHost> Running<H> {
                 continue;
             }
             for verdict in self.verdicts.take().into_values() {
-                if let Err(error) = submit(&*self.host, &self.name, verdict).await {
+                if let Err(error) = submit(&self.shard, &self.name, verdict).await {
                     self.note_problem(error.message);
                 }
             }
@@ -57,7 +56,7 @@ impl<H: MirrorHost> Running<H> {
     /// A broker of the source that is cut off from its controller goes on responding, without errors and without new records.
     pub(super) async fn keep_checking_leaders(self: Rc<Self>) {
         loop {
-            let runtime = self.host.runtime();
+            let runtime = &self.shard.runtime;
             runtime.sleep(RETRY_MAX).await;
             select(self.witnesses_wanted.notified(), pin!(runtime.sleep(LEADERS_CHECKED_EVERY - RETRY_MAX))).await;
             let routed = self.select(|partition| partition.leader().is_some());
@@ -87,7 +86,8 @@ impl<H: MirrorHost> Running<H> {
     /// Returns true if records follow a witness, and only a comparison of it can tell that they belong to the same log.
     pub(super) fn awaits_comparison(&self, partition: &Partition) -> bool {
         let lacks_id = || {
-            self.host
+            self.shard
+                .controller
                 .look(|image| image.mirrors.topic(partition.id.topic).is_some_and(|topic| topic.source_id.is_nil()))
         };
         partition.witness.get().is_some_and(|witness| partition.confirmed_end() != Some(witness.next_offset().0))
@@ -96,7 +96,7 @@ impl<H: MirrorHost> Running<H> {
 
     /// Returns true if the source's metadata tell when the log of a partition is replaced or truncated.
     fn has_id_and_epoch(&self, partition: &Partition, cluster: &Cluster, leader: Leader) -> bool {
-        let known = self.host.image().mirrors.topic(partition.id.topic).map(|mirrored| mirrored.source_id);
+        let known = self.shard.image().mirrors.topic(partition.id.topic).map(|mirrored| mirrored.source_id);
         let listed = cluster.topics.get(&*partition.key.0).map(|topic| topic.id);
         leader.epoch >= 0 && [known, listed].iter().all(|id| id.is_some_and(|id| !id.is_nil()))
     }
@@ -130,7 +130,7 @@ impl<H: MirrorHost> Running<H> {
                     "partition {index}: {why}; its later records here belong to the new log, so delete the topic here to copy it again"
                 );
                 // The last batch is the same in both clusters, so only a warning outlasts `resume` and a restart.
-                submit(&*self.host, &self.name, MirrorCommand::Warn(id, why.clone()))
+                submit(&self.shard, &self.name, MirrorCommand::Warn(id, why.clone()))
                     .await
                     .map_err(|error| error.message)?;
                 self.verdicts.borrow_mut().insert(id, MirrorCommand::Stop(id, why.clone()));
@@ -155,7 +155,7 @@ impl<H: MirrorHost> Running<H> {
         let cluster = self.metadata_of(&waiting).await;
         let cluster =
             cluster.inspect_err(|why| waiting.iter().for_each(|partition| partition.note_failure(why.clone())))?;
-        let (image, mut brokers) = (self.host.image(), BTreeSet::new());
+        let (image, mut brokers) = (self.shard.image(), BTreeSet::new());
         for partition in waiting.iter().filter(|partition| partition.awaits(Duty::Copy)) {
             let ((name, index), id) = (&partition.key, partition.id.topic);
             let (Some(topic), Some(mirrored)) = (cluster.topics.get(&**name), image.mirrors.topic(id)) else {

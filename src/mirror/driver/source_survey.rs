@@ -5,7 +5,6 @@ use super::source_client::Source;
 use super::source_error::check;
 use super::source_groups::SourceGroups;
 use crate::application::{GroupFacts, Surroundings};
-use crate::host::MirrorHost;
 use crate::source_response_parsing::Cluster;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest};
 use futures_util::stream::{self, StreamExt};
@@ -24,7 +23,7 @@ pub(super) struct Wanted<'a> {
     pub(super) others: bool,
 }
 
-impl<H: MirrorHost> Source<H> {
+impl Source {
     /// Returns the surroundings, and the list of groups from which they come.
     pub(super) async fn survey(
         &self,
@@ -63,10 +62,10 @@ impl<H: MirrorHost> Source<H> {
     }
 }
 
-impl<H: MirrorHost> Mirrors<H> {
+impl Mirrors {
     /// Returns `TOPIC GROUP` for each topic in which a group of this broker has offsets. No topic has a blank in its name.
     pub(super) async fn list_group_topics(&self) -> Result<Vec<String>, String> {
-        let (image, mut lines) = (self.host.image(), Vec::new());
+        let (image, mut lines) = (self.shard.image(), Vec::new());
         for group in self.local_groups().await? {
             let offsets = self.read_local(&group).await?.offsets;
             let topics: BTreeSet<&str> =
@@ -81,7 +80,7 @@ impl<H: MirrorHost> Mirrors<H> {
         let request =
             AlterMirrorRequest { action: Action::ListGroups as i8, name: name.to_owned(), ..Default::default() };
         let lines = self.commit_on_all_brokers(&request).await?;
-        let topics = self.host.image().visible_topics().map(|topic| topic.name.to_string()).collect();
+        let topics = self.shard.image().visible_topics().map(|topic| topic.name.to_string()).collect();
         let mut around = Surroundings { topics, ..Surroundings::default() };
         for (topic, group) in lines.iter().filter_map(|line| line.split_once(' ')) {
             let facts = around.groups.entry(group.to_owned()).or_default();

@@ -3,7 +3,6 @@
 
 use super::mirror_on_shard::Running;
 use super::partition::{Duty, Partition};
-use crate::host::MirrorHost;
 use coreline_cluster::controller::mirrors::TopicState;
 use coreline_io::Monotonic;
 use coreline_jobs::{Job, Kind};
@@ -19,13 +18,13 @@ pub(super) fn see_describe(name: &str) -> String {
     format!("check the source, and see `coreline mirror describe {name}`")
 }
 
-impl<H: MirrorHost> Running<H> {
+impl Running {
     pub(super) async fn keep_reporting(self: Rc<Self>) {
-        let job = self.host.jobs().track(Kind::Mirror, format!("the records of {}", self.name));
+        let job = self.shard.jobs.track(Kind::Mirror, format!("the records of {}", self.name));
         let mut oldest = Monotonic::default();
         loop {
-            self.host.runtime().sleep(INTERVAL).await;
-            let (now, mut has_backlog) = (self.host.runtime().now(), false);
+            self.shard.runtime.sleep(INTERVAL).await;
+            let (now, mut has_backlog) = (self.shard.runtime.now(), false);
             let mut worst: Option<(Monotonic, Rc<Partition>)> = None;
             for partition in self.select(|partition| !matches!(partition.duty.get(), Duty::Pause | Duty::None)) {
                 has_backlog |= partition.has_backlog();
@@ -39,7 +38,7 @@ impl<H: MirrorHost> Running<H> {
                 if worst.as_ref().is_none_or(|(known, _)| since < *known) {
                     worst = Some((since, partition));
                 }
-                self.host.runtime().yield_if_due().await;
+                self.shard.runtime.yield_if_due().await;
             }
             self.throttle.measure(self.copied_bytes.get(), has_backlog, now);
             match worst
@@ -59,7 +58,7 @@ impl<H: MirrorHost> Running<H> {
 
     fn report(&self, job: &Job, partition: &Partition) {
         let ((topic, index), name) = (&partition.key, &self.name);
-        let state = self.host.look(|image| Some(image.mirrors.topic(partition.id.topic)?.state.clone()));
+        let state = self.shard.controller.look(|image| Some(image.mirrors.topic(partition.id.topic)?.state.clone()));
         match state {
             Some(TopicState::Stopped(why)) => job.blocked(
                 format!("topic {topic} has stopped: {why}"),

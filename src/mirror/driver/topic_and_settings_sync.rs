@@ -8,7 +8,6 @@ use super::source_client::{Listing, Source};
 use super::source_error::SourceError;
 use super::stuck_partitions::see_describe;
 use crate::first_few;
-use crate::host::MirrorHost;
 use crate::reversal::reversed_at_source;
 use crate::shared_schemas::{two_registries, unusable_logs};
 use crate::source_response_parsing::Cluster;
@@ -81,14 +80,14 @@ pub(super) fn notes(
     conflicts.into_iter().chain(settings).collect()
 }
 
-impl<H: MirrorHost> Mirrors<H> {
-    pub(super) async fn keep_following(self: Rc<Self>, running: Rc<Running<H>>) {
+impl Mirrors {
+    pub(super) async fn keep_following(self: Rc<Self>, running: Rc<Running>) {
         let mut surveyor = Surveyor::default();
-        let job = self.host.jobs().track(Kind::Mirror, format!("the topics, ACLs and quotas of {}", running.name));
+        let job = self.shard.jobs.track(Kind::Mirror, format!("the topics, ACLs and quotas of {}", running.name));
         for round in 0..usize::MAX {
-            self.host.runtime().sleep(INTERVAL).await;
-            let image = self.host.image();
-            let is_runner = runner(&image) == Some(self.host.node_id());
+            self.shard.runtime.sleep(INTERVAL).await;
+            let image = self.shard.image();
+            let is_runner = runner(&image) == Some(self.shard.node_id());
             let link = image
                 .mirrors
                 .links
@@ -125,7 +124,7 @@ impl<H: MirrorHost> Mirrors<H> {
 
     async fn follow_round(
         self: &Rc<Self>,
-        (running, job): (&Running<H>, &Job),
+        (running, job): (&Running, &Job),
         link: &Link,
         surveyor: &mut Surveyor,
         is_full: bool,
@@ -160,7 +159,7 @@ impl<H: MirrorHost> Mirrors<H> {
     pub(super) async fn follow(
         &self,
         link: (&str, &Link),
-        source: (&Source<H>, &Cluster),
+        source: (&Source, &Cluster),
         surveyor: &mut Surveyor,
         is_full: bool,
     ) -> Result<Leftovers, String> {
@@ -171,16 +170,16 @@ impl<H: MirrorHost> Mirrors<H> {
     pub(super) async fn follow_only(
         &self,
         (name, link): (&str, &Link),
-        (source, cluster): (&Source<H>, &Cluster),
+        (source, cluster): (&Source, &Cluster),
         surveyor: &mut Surveyor,
         is_full: bool,
         only: Option<&BTreeSet<String>>,
     ) -> Result<Leftovers, String> {
         let selection = Selection::of(link)?;
-        let mut survey = surveyor.survey(&self.host.image(), name, &selection, cluster);
+        let mut survey = surveyor.survey(&self.shard.image(), name, &selection, cluster);
         let mut left = Leftovers::default();
         for (id, why) in survey.stopped {
-            submit(&*self.host, name, MirrorCommand::Stop(id, why)).await.map_err(|error| error.message)?;
+            submit(&self.shard, name, MirrorCommand::Stop(id, why)).await.map_err(|error| error.message)?;
         }
         let adds_log = survey.changed.iter().any(|topic| is_local_log(&topic.name));
         if (is_full || adds_log) && survey.conflicts.iter().any(|topic| topic == TOPIC) {
@@ -191,7 +190,7 @@ impl<H: MirrorHost> Mirrors<H> {
             left.schemas = (is_copy == Ok(false)).then(|| two_registries(name));
         }
         if is_full && left.schemas.is_none() && link.extras.schemas {
-            left.schemas = match unusable_logs(&self.host.image(), &selection, cluster) {
+            left.schemas = match unusable_logs(&self.shard.image(), &selection, cluster) {
                 None => self.conflict_of_schemas(source, cluster).await,
                 found => found,
             };
@@ -202,11 +201,11 @@ impl<H: MirrorHost> Mirrors<H> {
             && let Err(why) = self.follow_rights((name, link), (source, cluster), &mut left).await
         {
             left.failures.push(why);
-            topics.retain(|topic| !link.extras.acls || self.host.image().topic(&topic.name).is_some());
+            topics.retain(|topic| !link.extras.acls || self.shard.image().topic(&topic.name).is_some());
         }
         topics.extend(survey.unchanged.into_iter().filter(|_| is_full));
         topics.retain(|topic| only.is_none_or(|only| only.contains(&topic.name) || is_registry_topic(&topic.name)));
-        let image = self.host.image();
+        let image = self.shard.image();
         let adds_topics = topics.iter().any(|topic| image.topic(&topic.name).is_none());
         let unsupported = self.follow_settings((name, link), source, &topics, &mut left).await?;
         // A controller of 0.5.0 revokes an ACL that has moved with a whole mirror only once it covers a mirrored topic.
@@ -216,7 +215,7 @@ impl<H: MirrorHost> Mirrors<H> {
         }
         if is_full {
             left.seen.append(&mut self.seen_topics(link, (source, cluster)).await?);
-            let image = self.host.image();
+            let image = self.shard.image();
             let states = States::new(&image, link)?;
             left.undecided = states.undecided(&left.seen);
             left.notes.extend(source.note_on_settings());
@@ -229,12 +228,12 @@ impl<H: MirrorHost> Mirrors<H> {
     async fn follow_settings(
         &self,
         (name, link): (&str, &Link),
-        source: &Source<H>,
+        source: &Source,
         topics: &[SourceTopic],
         left: &mut Leftovers,
     ) -> Result<BTreeMap<String, Vec<String>>, String> {
         let has_default = |(key, _): &(&str, &str)| {
-            self.host.config().effective_integer(cluster_values(&self.host.image()), &format!("log.{key}")) >= 0
+            self.shard.config.effective_integer(cluster_values(&self.shard.image()), &format!("log.{key}")) >= 0
         };
         let (frees_disks, mut unsupported) = (link.tiers && !LOCAL_RETENTION.iter().any(has_default), BTreeMap::new());
         for some in topics.chunks(TOPICS_AT_ONCE) {
@@ -247,7 +246,7 @@ impl<H: MirrorHost> Mirrors<H> {
                         for setting in std::mem::take(&mut settings.unsupported) {
                             unsupported.entry(setting).or_insert_with(Vec::new).push(topic.name.clone());
                         }
-                        let image = self.host.image();
+                        let image = self.shard.image();
                         set_local_retention(
                             &mut settings.followed,
                             image.topic(&topic.name).map(|local| &local.configs),
@@ -269,11 +268,11 @@ impl<H: MirrorHost> Mirrors<H> {
     /// One command may do only a part. The rest is submitted again, until a command does nothing and says why.
     async fn create_or_update(&self, name: &str, mut topics: Vec<SourceTopic>) -> Result<(), String> {
         while !topics.is_empty() {
-            let command = MirrorCommand::FollowTopics { topics: topics.clone(), now_ms: self.host.runtime().wall_ms() };
-            if submit(&*self.host, name, command).await.map_err(|error| error.message)?.is_empty() {
+            let command = MirrorCommand::FollowTopics { topics: topics.clone(), now_ms: self.shard.runtime.wall_ms() };
+            if submit(&self.shard, name, command).await.map_err(|error| error.message)?.is_empty() {
                 break;
             }
-            let image = self.host.image();
+            let image = self.shard.image();
             topics.retain(|topic| {
                 image.topic(&topic.name).is_none_or(|local| (local.partitions.len() as i64) < topic.partitions.into())
             });
@@ -283,14 +282,14 @@ impl<H: MirrorHost> Mirrors<H> {
 
     /// Ends the first copy of the topics whose partitions have all caught up.
     async fn note_caught_up(self: &Rc<Self>, name: &str, surveyor: &mut Surveyor) -> Result<(), String> {
-        let image = self.host.image();
+        let image = self.shard.image();
         if image.mirrors.topics_of(name).all(|(_, topic)| topic.has_caught_up || topic.state != TopicState::Mirroring) {
             return Ok(());
         }
         let row = self.describe(name).await.map_err(|error| error.message)?;
         let ids = surveyor.caught_up(&image, &row.topics);
         if !ids.is_empty() {
-            submit(&*self.host, name, MirrorCommand::CaughtUp(ids)).await.map_err(|error| error.message)?;
+            submit(&self.shard, name, MirrorCommand::CaughtUp(ids)).await.map_err(|error| error.message)?;
         }
         Ok(())
     }
@@ -298,7 +297,7 @@ impl<H: MirrorHost> Mirrors<H> {
     /// Names in `coreline status` the promoted topics that their sources have written to. It is a warning, because such records
     /// stay there, and an operator could not end a failure. The source's registry may rightly go on.
     pub(super) fn warn_of_writes(&self) {
-        let (image, all) = (self.host.image(), self.running.borrow());
+        let (image, all) = (self.shard.image(), self.running.borrow());
         let warnings = all.values().filter_map(|running| {
             let written = running.written_at_source.borrow();
             let names = written.keys().filter_map(|id| Some(image.topic_by_id(*id)?.name.to_string()));
@@ -308,11 +307,11 @@ impl<H: MirrorHost> Mirrors<H> {
                 format!("the source of mirror {name} has records that were not mirrored before the promotion of {topics}; stop its producers")
             })
         });
-        self.host.jobs().set_warnings("mirror", warnings.collect());
+        self.shard.jobs.set_warnings("mirror", warnings.collect());
     }
 
-    async fn watch_promoted(&self, running: &Running<H>, cluster: &Cluster) -> Result<(), String> {
-        let image = self.host.image();
+    async fn watch_promoted(&self, running: &Running, cluster: &Cluster) -> Result<(), String> {
+        let image = self.shard.image();
         let promoted = image.mirrors.topics_of(&running.name);
         let promoted = promoted.filter(|(_, topic)| topic.state == TopicState::Promoted && !topic.is_reversed);
         let promoted: Vec<_> = promoted.filter_map(|(id, mirrored)| Some((image.topic_by_id(id)?, mirrored))).collect();
@@ -326,7 +325,7 @@ impl<H: MirrorHost> Mirrors<H> {
         let reversed = reversed_at_source(&image, &running.name, &origins.ok().flatten().unwrap_or_default().origins);
         if !reversed.is_empty() {
             running.written_at_source.borrow_mut().retain(|id, _| reversed.iter().all(|(other, _)| other != id));
-            let noted = submit(&*self.host, &running.name, MirrorCommand::ReversedAtSource(reversed)).await;
+            let noted = submit(&self.shard, &running.name, MirrorCommand::ReversedAtSource(reversed)).await;
             return noted.map(drop).map_err(|error| error.message);
         }
         let written = promoted.iter().filter_map(|(topic, mirrored)| {
@@ -340,7 +339,7 @@ impl<H: MirrorHost> Mirrors<H> {
         let before = running.written_at_source.replace(written.collect());
         for id in running.written_at_source.borrow().keys().filter(|id| !before.contains_key(id)) {
             let topic = image.topic_by_id(*id).map(|topic| &*topic.name);
-            tracing::warn!(target: "coreline_broker::mirror::following",
+            tracing::warn!(
                 mirror = running.name,
                 topic,
                 "the source has records that were not mirrored before the promotion"

@@ -1,15 +1,14 @@
 //! AlterMirror, an API of Coreline: creates, changes, promotes, reverses or deletes a mirror.
 
 use crate::driver::{Caller, Mirrors};
-use crate::host::MirrorHost;
 use coreline_formats::error_code::CommandError;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, AlterMirrorResponse, Appended};
 use coreline_security::acl_binding::Operation;
 use std::rc::Rc;
 
 /// Handles the request.
-pub async fn handle<H: MirrorHost>(
-    mirrors: &Rc<Mirrors<H>>,
+pub(crate) async fn handle(
+    mirrors: &Rc<Mirrors>,
     caller: Caller<'_>,
     request: AlterMirrorRequest,
 ) -> AlterMirrorResponse {

@@ -1,7 +1,6 @@
 //! DescribeMirror, an API of Coreline: the mirrors, with the state and the lag of their topics.
 
 use crate::driver::Mirrors;
-use crate::host::MirrorHost;
 use coreline_formats::error_code::CommandError;
 use coreline_formats::protocol::mirror::{Appended, DescribeMirrorRequest, DescribeMirrorResponse};
 use coreline_security::Rights;
@@ -9,8 +8,8 @@ use coreline_security::acl_binding::Operation;
 use std::rc::Rc;
 
 /// Handles the request.
-pub async fn handle<H: MirrorHost>(
-    mirrors: &Rc<Mirrors<H>>,
+pub(crate) async fn handle(
+    mirrors: &Rc<Mirrors>,
     rights: &Rights,
     request: DescribeMirrorRequest,
 ) -> DescribeMirrorResponse {
@@ -21,8 +20,8 @@ pub async fn handle<H: MirrorHost>(
     })
 }
 
-async fn describe<H: MirrorHost>(
-    mirrors: &Rc<Mirrors<H>>,
+async fn describe(
+    mirrors: &Rc<Mirrors>,
     rights: &Rights,
     DescribeMirrorRequest { name, is_local, origins_in }: DescribeMirrorRequest,
 ) -> Result<DescribeMirrorResponse, CommandError> {

@@ -1,4 +1,4 @@
 //! The APIs of mirrors, one in each file.
 
-pub mod alter_mirror;
-pub mod describe_mirror;
+pub(crate) mod alter_mirror;
+pub(crate) mod describe_mirror;

@@ -1,4 +1,4 @@
-//! The paths of metrics and health checks, and the format that a scrape asks for. The HTTP server is in `src/admin`.
+//! The paths of metrics and health checks, and the format that a scrape asks for. The HTTP server is in `src/web`.
 
 use super::Format;
 use std::net::IpAddr;

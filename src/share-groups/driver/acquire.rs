@@ -7,13 +7,13 @@ use super::Shares;
 use super::active_share_partition::Queue;
 use super::messages::{Acquire, ShareReply};
 use crate::batch_acquisition::{Batches, Delivery, Read};
-use crate::host::ShareHost;
 use crate::record_delivery_state::{Allowance, SharePartition};
-use crate::session::SessionKey;
 use bytes::Bytes;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_io::Monotonic;
+use coreline_node::lease::IN_DOUBT;
+use coreline_node::net::share_session::SessionKey;
 use coreline_shards::ShardId;
 use coreline_store::{Isolation, OffsetQuery, ReadRequest};
 use futures_util::FutureExt;
@@ -32,7 +32,7 @@ fn out_of_memory() -> CommandError {
     CommandError::new(ErrorCode::UnknownServerError, message)
 }
 
-impl<H: ShareHost> Shares<H> {
+impl Shares {
     /// Returns the first offset from `from` on that a fetch could acquire now.
     pub(super) fn next_offset(&self, queue: &Queue, state: &SharePartition, from: i64) -> Option<i64> {
         if queue.is_paused(|| self.now_ms()) {
@@ -51,7 +51,9 @@ impl<H: ShareHost> Shares<H> {
     ) -> Result<Rc<Queue>, CommandError> {
         let group = &session.group;
         // A successor may have confirmed acknowledgements that this queue does not know.
-        self.host.check_lease(id)?;
+        if self.shard.is_in_doubt(id) {
+            return Err(CommandError::new(ErrorCode::NotLeaderOrFollower, IN_DOUBT));
+        }
         if let Some(queue) = self.find(group, id) {
             queue.check()?;
             if queue.paused_until_ms.get().is_some() && self.memory.admits(group) {
@@ -63,7 +65,7 @@ impl<H: ShareHost> Shares<H> {
                 Err(out_of_memory())
             };
         }
-        let leader_epoch = self.leader_epoch(&self.host.image(), id)?;
+        let leader_epoch = self.leader_epoch(&self.shard.image(), id)?;
         if !has_room && !self.memory.admits(group) {
             return Err(out_of_memory());
         }
@@ -101,7 +103,7 @@ impl<H: ShareHost> Shares<H> {
         );
         let has_enough =
             min_bytes <= 1 || queues.iter().map(|(_, queue)| self.bytes_ready(queue)).sum::<u64>() >= min_bytes as u64;
-        let (mut idle, downloads_until) = (Vec::new(), self.host.fetch_deadline());
+        let (mut idle, downloads_until) = (Vec::new(), self.shard.store.fetch_deadline());
         for (version, queue) in queues {
             if !has_enough || allowance.records <= 0 || max_bytes == 0 && !allowance.is_empty {
                 break;
@@ -122,7 +124,7 @@ impl<H: ShareHost> Shares<H> {
                 if !is_stuck {
                     self.wake_next(&queue);
                 }
-                self.host.runtime().yield_if_due().await;
+                self.shard.runtime.yield_if_due().await;
             }
             idle.push((version, queue, is_stuck));
         }
@@ -146,7 +148,7 @@ impl<H: ShareHost> Shares<H> {
 
     /// Returns the size of the log from the first record that could be acquired.
     fn bytes_ready(&self, queue: &Queue) -> u64 {
-        self.first_offset(queue, 0).map_or(0, |offset| self.host.bytes_from(queue.id, Offset(offset)))
+        self.first_offset(queue, 0).map_or(0, |offset| self.shard.store.log(queue.id).bytes_from(Offset(offset)))
     }
 
     /// Reads and acquires records of one partition. Returns false if the log had no batch at an offset that is available: to
@@ -161,10 +163,10 @@ impl<H: ShareHost> Shares<H> {
         (allowance, max_bytes, downloads_until): (&mut Allowance, &mut usize, Monotonic),
         delivery: &mut Delivery,
     ) -> Result<bool, CommandError> {
-        let (host, mut next, mut failure) = (&self.host, 0, None);
-        let is_tiered = host.is_tiered(queue.id);
+        let (mut next, mut failure) = (0, None);
+        let is_tiered = self.shard.store.log(queue.id).tiered_spec().is_some();
         // The fetch whose turn it is may be waiting for a download.
-        let _turn = if is_tiered && (!allowance.is_empty || self.host.runtime().now() >= downloads_until) {
+        let _turn = if is_tiered && (!allowance.is_empty || self.shard.runtime.now() >= downloads_until) {
             let Some(turn) = queue.turn.acquire(1).now_or_never() else { return Ok(true) };
             turn
         } else {
@@ -187,7 +189,7 @@ impl<H: ShareHost> Shares<H> {
                 current_leader_epoch: Some(LeaderEpoch(queue.leader_epoch.get())),
             };
             let until = if allowance.is_empty { downloads_until } else { Monotonic::default() };
-            let found = match host.read_until(queue.id, request, until).await {
+            let found = match self.shard.store.log(queue.id).read_until(request, Some(until)).await {
                 Ok(found) => found,
                 Err(error) => match error.code {
                     // Retention has removed the records during the read.
@@ -204,7 +206,7 @@ impl<H: ShareHost> Shares<H> {
             let len: usize = found.records.iter().map(Bytes::len).sum();
             if len == 0 {
                 // The time has passed, so the fetch does not spin when it is woken at once.
-                let is_downloading = found.behind && is_tiered && self.host.runtime().now() >= until;
+                let is_downloading = found.behind && is_tiered && self.shard.runtime.now() >= until;
                 if is_downloading && let Some(local) = self.local_start_behind(queue, from).await {
                     next = local;
                     continue;
@@ -239,23 +241,22 @@ impl<H: ShareHost> Shares<H> {
     async fn local_start_behind(&self, queue: &Queue, offset: i64) -> Option<i64> {
         let epoch = LeaderEpoch(queue.leader_epoch.get());
         // Boxed, because the future of every fetch would have space for it.
-        let start = Box::pin(self.host.find_offset(queue.id, OffsetQuery::EarliestLocal, epoch)).await.ok()??;
+        let start = Box::pin(self.find_offset(queue.id, OffsetQuery::EarliestLocal, epoch)).await.ok()??;
         Some(start.0).filter(|start| *start > offset)
     }
 
     /// Finishes the records that retention or DeleteRecords has removed, and reports them as dropped. Returns true if there were any.
     pub(super) fn follow_log_start(&self, queue: &Queue) -> bool {
-        self.host.end_offsets(queue.id).into_iter().for_each(|ends| queue.ends.set(ends));
+        self.shard.store.log(queue.id).end_offsets().into_iter().for_each(|ends| queue.ends.set(ends));
         let log_start = queue.ends.get().log_start.0;
         let Some(records @ 1..) = self.update(queue, |state| state.drop_before(log_start)) else { return false };
-        tracing::warn!(target: "coreline_broker::share::upkeep",
-            group = %queue.group,
+        tracing::warn!(group = %queue.group,
             partition = %self.name_of(queue.id),
             records,
             log_start,
             "a share group drops records: retention or DeleteRecords has removed them before they were finished"
         );
-        self.host.note_dropped(queue.id, &queue.group, log_start, records);
+        self.shard.meters.skips.note_dropped(queue.id, &queue.group, log_start, records.cast_signed());
         queue.request_write();
         true
     }

@@ -6,12 +6,11 @@
 use super::Shares;
 use super::memory_limit::Account;
 use super::messages::ShareMessage;
-use crate::host::ShareHost;
 use crate::record_delivery_state::SharePartition;
-use crate::session::SessionKey;
 use coreline_formats::error_code::CommandError;
 use coreline_formats::ids::PartitionId;
 use coreline_io::sync::{Notify, Semaphore};
+use coreline_node::net::share_session::SessionKey;
 use coreline_shards::ShardId;
 use coreline_store::EndOffsets;
 use std::cell::{Cell, RefCell};
@@ -171,7 +170,7 @@ impl Queue {
     }
 }
 
-impl<H: ShareHost> Shares<H> {
+impl Shares {
     pub(super) fn find(&self, group: &str, id: PartitionId) -> Option<Rc<Queue>> {
         self.queues.borrow().get(&id)?.get(group).cloned()
     }
@@ -180,7 +179,7 @@ impl<H: ShareHost> Shares<H> {
     pub(super) fn update<T>(&self, queue: &Queue, change: impl FnOnce(&mut SharePartition) -> T) -> Option<T> {
         let mut state = queue.state.borrow_mut();
         let state = state.as_mut()?;
-        state.may_be_outdated = state.settings.dead_letter_topic.is_none() && !self.host.hears_controllers();
+        state.may_be_outdated = state.settings.dead_letter_topic.is_none() && !self.hears_controllers();
         let result = change(state);
         let mut outcomes = self.outcomes.get();
         outcomes += std::mem::take(&mut state.outcomes);

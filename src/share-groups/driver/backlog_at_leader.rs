@@ -5,13 +5,13 @@
 use super::Shares;
 use super::messages::{ShareReply, ShareTask};
 use crate::backlog::{Backlog, unfinished_in};
-use crate::host::ShareHost;
-use crate::session::SessionKey;
+use crate::oldest::Search;
 use crate::snapshot::Snapshot;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_formats::protocol::share::call::{Position, ShareCallRequest, ShareCallResponse};
 use coreline_io::within;
+use coreline_node::net::share_session::SessionKey;
 use coreline_shards::ShardId;
 use coreline_store::{Isolation, OffsetQuery};
 use futures_util::future::join_all;
@@ -27,7 +27,7 @@ const STEP_WITHIN: Duration = Duration::from_secs(2);
 /// The first unfinished offset of a share-partition, in a leader epoch.
 type First = (LeaderEpoch, i64);
 
-impl<H: ShareHost> Shares<H> {
+impl Shares {
     /// Answers a `BACKLOG` request, on any shard.
     pub(super) async fn answer_backlog(
         self: &Rc<Self>,
@@ -60,23 +60,25 @@ impl<H: ShareHost> Shares<H> {
 
     /// Measures partitions of this shard.
     pub(super) async fn measure_here(self: Rc<Self>, all: Vec<(PartitionId, Position)>) -> ShareReply {
-        let runtime = self.host.runtime();
+        let runtime = &self.shard.runtime;
         // All at once, so that a log that hangs does not hide the others.
         let lags = all.iter().map(|(id, position)| within(runtime, STEP_WITHIN, self.unfinished_at(*id, position)));
         let (lags, mut found) = (join_all(lags).await, Vec::with_capacity(all.len()));
         let deadline = runtime.now().plus(STEP_WITHIN);
         // One after the other, because a batch can be large.
         for ((id, Position { group, .. }), lag) in all.into_iter().zip(lags) {
-            let Some((first, lag)) = lag.flatten() else {
+            let Some(((epoch, from), lag)) = lag.flatten() else {
                 found.push(None);
                 continue;
             };
-            let (left, reader) = (deadline.since(runtime.now()), (group.as_str(), self.reads_committed(&group)));
+            let left = deadline.since(runtime.now());
+            let skips_aborted = self.reads_committed(&group);
+            let search = Search { id, epoch, group: &group, from, skips_aborted, downloads_until: None };
             let dated = match left.is_zero() {
                 true => None,
-                false => within(runtime, left, self.host.date_backlog(id, first, lag, reader)).await,
+                false => within(runtime, left, self.oldest.find(&self.shard, search, lag)).await,
             };
-            found.push(Some(dated.unwrap_or(Backlog { lag, oldest_ms: None })));
+            found.push(Some(dated.map_or(Backlog { lag, oldest_ms: None }, |(backlog, _)| backlog)));
             runtime.yield_if_due().await;
         }
         ShareReply::Measure(found)
@@ -85,17 +87,17 @@ impl<H: ShareHost> Shares<H> {
     /// Returns the first unfinished offset and the lag; `None` if this shard does not lead the log, or cannot read it.
     #[doc(hidden)] // For `coreline_usage`.
     pub async fn unfinished_at(self: &Rc<Self>, id: PartitionId, position: &Position) -> Option<(First, i64)> {
-        let epoch = LeaderEpoch(self.host.look(|image| self.leader_epoch(image, id)).ok()?);
+        let epoch = LeaderEpoch(self.shard.controller.look(|image| self.leader_epoch(image, id)).ok()?);
         let mut snapshot = match position.snapshot.is_empty() {
             true => Snapshot::at(self.first_start_offset(&position.group, id, epoch).await.ok()?),
             false => Snapshot::decode(&position.snapshot).ok()?,
         };
         // This fails while a new leader does not know its high watermark, which would hide the backlog.
-        self.host.find_offset(id, OffsetQuery::Latest(Isolation::ReadUncommitted), epoch).await.ok()?;
-        let ends = self.host.load_end_offsets(id).await.ok()?;
+        self.find_offset(id, OffsetQuery::Latest(Isolation::ReadUncommitted), epoch).await.ok()?;
+        let ends = self.shard.store.log(id).load_end_offsets().await.ok()?;
         let common_end = self.common_end((id, epoch), &mut snapshot, ends.log_end.0).await.ok()?;
         // The position in a mirrored topic is a copy, and the source reports what its group has lost.
-        let is_mirrored = self.host.look(|image| image.mirrors.read_only(id.topic).is_some());
+        let is_mirrored = self.shard.controller.look(|image| image.mirrors.read_only(id.topic).is_some());
         if snapshot.start().min(common_end) < ends.log_start.0 && !is_mirrored {
             let nobody = SessionKey { group: position.group.as_str().into(), member: "".into(), id: 0 };
             // A new queue does this when it has loaded. Without memory for one, the next survey tries again.

@@ -9,7 +9,6 @@
 use super::Shares;
 use super::backlog_at_leader::POSITIONS_MAX;
 use crate::backlog::{Backlog, TopicBacklog};
-use crate::host::ShareHost;
 use crate::metrics::BacklogReport;
 use crate::snapshot::Snapshot;
 use bytes::Bytes;
@@ -63,19 +62,19 @@ pub fn share_partitions(positions: &SharePositions, image: &ClusterImage) -> Vec
     ids.filter_map(with_snapshot).collect()
 }
 
-impl<H: ShareHost> Shares<H> {
+impl Shares {
     /// Returns the backlog in each partition of some groups, with the group's place in `groups`; `None` where it is unknown.
     pub(crate) async fn backlogs(
         self: &Rc<Self>,
         groups: &[SharePositions],
     ) -> Vec<(usize, PartitionId, Option<Backlog>)> {
-        let (image, mut by_leader) = (self.host.image(), BTreeMap::<BrokerId, Vec<_>>::new());
+        let (image, mut by_leader) = (self.shard.image(), BTreeMap::<BrokerId, Vec<_>>::new());
         for (place, positions) in groups.iter().enumerate() {
             for (id, snapshot) in share_partitions(positions, &image) {
                 let leader = image.partition(id).map_or(BrokerId(-1), |partition| partition.leader);
                 by_leader.entry(leader).or_default().push((place, id, snapshot));
             }
-            self.host.runtime().yield_if_due().await;
+            self.shard.runtime.yield_if_due().await;
         }
         let ask = async |(leader, all): (BrokerId, Vec<(usize, PartitionId, Bytes)>)| {
             let mut found = Vec::with_capacity(all.len());
@@ -93,7 +92,7 @@ impl<H: ShareHost> Shares<H> {
                 let Ok(mut measured) = self.ask_for_backlogs(leader, &part).await else { break };
                 measured.resize(part.len(), None);
                 found.append(&mut measured);
-                self.host.runtime().yield_if_due().await;
+                self.shard.runtime.yield_if_due().await;
             }
             found.resize(all.len(), None);
             all.into_iter().zip(found).map(|((place, id, _), backlog)| (place, id, backlog))
@@ -125,8 +124,8 @@ impl<H: ShareHost> Shares<H> {
     }
 
     /// Measures the groups that this shard coordinates, for the next [report](Self::report). Waits only briefly for the result.
-    pub async fn survey(self: &Rc<Self>, groups: Vec<SharePositions>) {
-        let (surveys, runtime) = (&self.surveys, self.host.runtime());
+    pub(crate) async fn survey(self: &Rc<Self>, groups: Vec<SharePositions>) {
+        let (surveys, runtime) = (&self.surveys, &self.shard.runtime);
         if groups.is_empty() && !surveys.is_running.get() {
             return surveys.found.borrow_mut().clear();
         }
@@ -138,11 +137,11 @@ impl<H: ShareHost> Shares<H> {
                 surveys.ended.notified().await;
             }
         };
-        within(runtime, SCRAPE_WAITS / self.host.shards() as u32, ended).await;
+        within(runtime, SCRAPE_WAITS / self.shard.shards as u32, ended).await;
     }
 
     async fn run_survey(self: Rc<Self>, groups: Vec<SharePositions>) {
-        let (surveys, runtime) = (&self.surveys, self.host.runtime());
+        let (surveys, runtime) = (&self.surveys, &self.shard.runtime);
         let (began, mut found) = (runtime.now(), BTreeMap::<_, TopicBacklog>::new());
         let all = self.backlogs(&groups).await;
         let pause = PAUSE_PER_PARTITION.saturating_mul(u32::try_from(all.len()).unwrap_or(u32::MAX));
@@ -163,7 +162,7 @@ impl<H: ShareHost> Shares<H> {
     /// Returns the result of the last survey.
     pub(super) async fn report_backlogs(&self, pause: &impl AsyncFn()) -> Vec<BacklogReport> {
         let (image, wall_ms, found) =
-            (self.host.image(), self.host.runtime().wall_ms(), self.surveys.found.borrow().clone());
+            (self.shard.image(), self.shard.runtime.wall_ms(), self.surveys.found.borrow().clone());
         let mut reports = Vec::with_capacity(found.len());
         for ((group, topic), TopicBacklog { sum, unknown, .. }) in found {
             if let Some(topic) = image.visible_topic_by_id(topic).map(|topic| Arc::clone(&topic.name)) {

@@ -2,7 +2,6 @@
 //! only requests to others go through the network, as [ShareCall](coreline_formats::protocol::share::call).
 
 use super::{Shares, refusal};
-use crate::host::ShareHost;
 use crate::progress::{ProgressRequest, ProgressResponse};
 use bytes::Bytes;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
@@ -14,7 +13,11 @@ use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
 use coreline_formats::protocol::share::call::{
     APPEND, BACKLOG, CLAIM, END_OFFSETS, ShareCallRequest, ShareCallResponse, WRITE,
 };
-use coreline_host::NoResponse;
+use coreline_node::cores::messages::{OffsetLookup, PartitionReply, PartitionRequest};
+use coreline_node::cores::own_appends::append_as_leader;
+use coreline_node::cores::partition_requests::{refused, scatter_resolved, stopping};
+use coreline_node::peers::NoResponse;
+use coreline_store::{Isolation, OffsetQuery};
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -32,13 +35,19 @@ pub(super) fn takes_dead_letters(topic: &TopicImage) -> bool {
         && topic.configs.get(DEAD_LETTER_ENABLE).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
-impl<H: ShareHost> Shares<H> {
+impl Shares {
+    /// Returns the broker that coordinates a group, or -1; `None` if no group exists yet.
+    fn coordinator_of(&self, group: &str) -> Option<BrokerId> {
+        let (topic, index) = self.groups.partition_of(group)?;
+        Some(topic.partition(index).map_or(BrokerId(-1), |partition| partition.leader))
+    }
+
     /// Sends a request to the coordinator of its group.
     pub(super) async fn ask_coordinator(
         self: &Rc<Self>,
         request: ShareCallRequest,
     ) -> Result<ShareCallResponse, CommandError> {
-        let Some(leader) = self.host.coordinator_of(&request.group) else {
+        let Some(leader) = self.coordinator_of(&request.group) else {
             return Err(CommandError::new(ErrorCode::GroupIdNotFound, format!("Group {} not found.", request.group)));
         };
         self.ask(leader, request).await
@@ -51,17 +60,21 @@ impl<H: ShareHost> Shares<H> {
         broker: BrokerId,
         request: ShareCallRequest,
     ) -> Result<ShareCallResponse, CommandError> {
-        if broker == self.host.node_id() {
+        if broker == self.shard.node_id() {
             return self.answer(request).await;
         }
         let is_replaced = |image: &ClusterImage| match request.operation {
-            CLAIM | WRITE => self.host.coordinator_of(&request.group) != Some(broker),
+            CLAIM | WRITE => self.coordinator_of(&request.group) != Some(broker),
             _ => {
                 let leader = |id: PartitionId| Some(image.topic_by_id(id.topic)?.partition(id.index.0)?.leader);
                 request.ids().all(|id| leader(id) != Some(broker))
             }
         };
-        let response = self.host.unless(is_replaced, self.host.call_broker(broker, 0, &request, ANSWERED_WITHIN)).await;
+        let response = self
+            .shard
+            .controller
+            .unless(is_replaced, self.shard.call_broker(broker, 0, &request, ANSWERED_WITHIN))
+            .await;
         let response = response.unwrap_or_else(|| Err(NoResponse(format!("broker {broker} is no longer the leader"))));
         let response = response.map_err(|error| CommandError::new(ErrorCode::RequestTimedOut, error.0))?;
         match ErrorCode::from(response.error_code) {
@@ -79,7 +92,7 @@ impl<H: ShareHost> Shares<H> {
         let ShareCallRequest { operation, group, epoch, sequence, payload, .. } = request;
         let request = match (operation, &ids[..]) {
             (END_OFFSETS, _) => {
-                return Ok(ShareCallResponse { numbers: self.host.high_watermarks(&ids).await, ..Default::default() });
+                return Ok(ShareCallResponse { numbers: self.high_watermarks_here(&ids).await, ..Default::default() });
             }
             (APPEND, [id]) => return self.append_here(*id, payload).await.map(|()| ShareCallResponse::default()),
             (CLAIM, [id]) => ProgressRequest::Claim { partition: *id, leader_epoch: epoch as i32 },
@@ -132,7 +145,7 @@ impl<H: ShareHost> Shares<H> {
     }
 
     async fn call_group(&self, group: &str, request: Request) -> Result<Response, CommandError> {
-        self.host.call_group(group, &Client::default(), request).await.map_err(refusal)
+        self.groups.call(group, &Client::default(), request).await.map_err(refusal)
     }
 
     /// Returns the high watermarks of partitions, as far as their leaders answer.
@@ -141,7 +154,7 @@ impl<H: ShareHost> Shares<H> {
         self: &Rc<Self>,
         ids: impl Iterator<Item = PartitionId>,
     ) -> BTreeMap<PartitionId, i64> {
-        let (image, mut by_leader) = (self.host.image(), BTreeMap::<BrokerId, Vec<PartitionId>>::new());
+        let (image, mut by_leader) = (self.shard.image(), BTreeMap::<BrokerId, Vec<PartitionId>>::new());
         for id in ids {
             let partition = image.topic_by_id(id.topic).and_then(|topic| topic.partition(id.index.0));
             partition.into_iter().for_each(|partition| by_leader.entry(partition.leader).or_default().push(id));
@@ -153,12 +166,36 @@ impl<H: ShareHost> Shares<H> {
         join_all(by_leader.into_iter().map(ask)).await.into_iter().flatten().filter(|(_, end)| *end >= 0).collect()
     }
 
+    /// Returns the high watermarks of partitions on any shard; -1 for those that this broker does not lead.
+    async fn high_watermarks_here(&self, ids: &[PartitionId]) -> Vec<i64> {
+        let _permit = self.shard.gate.enter_unless_closed(|moving| ids.contains(&moving)).await;
+        let (image, isolation) = (self.shard.image(), Isolation::ReadUncommitted);
+        let lookup = |id: &PartitionId| {
+            let (shard, _) = self.locate(&image, *id).map_err(refused)?;
+            let query = OffsetQuery::Latest(isolation);
+            Ok((shard, OffsetLookup { id: *id, query, current_leader_epoch: None, isolation }))
+        };
+        let wrap = |lookups| PartitionRequest::FindOffsets { lookups, gives_way: false };
+        let unwrap = |reply| match reply {
+            PartitionReply::Offsets(offsets) => offsets,
+            other => unreachable!("expected offsets, got {other:?}"),
+        };
+        let found = scatter_resolved(&self.shard, ids.iter().map(lookup), wrap, unwrap, stopping).await;
+        found.into_iter().map(|found| found.ok().flatten().map_or(-1, |found| found.offset.0)).collect()
+    }
+
     /// Appends a batch of dead letters, and waits until it is committed.
     async fn append_here(&self, id: PartitionId, batch: Bytes) -> Result<(), CommandError> {
-        let check = |image: &ClusterImage| match image.visible_topic_by_id(id.topic) {
-            Some(topic) if takes_dead_letters(topic) => Ok(()),
-            _ => Err(CommandError::new(ErrorCode::InvalidTopicException, format!("{DEAD_LETTER_ENABLE} is not true"))),
+        let check = |image: &ClusterImage| {
+            self.locate(image, id).map_err(refusal)?;
+            match image.visible_topic_by_id(id.topic) {
+                Some(topic) if takes_dead_letters(topic) => Ok(()),
+                _ => {
+                    let message = format!("{DEAD_LETTER_ENABLE} is not true");
+                    Err(CommandError::new(ErrorCode::InvalidTopicException, message))
+                }
+            }
         };
-        self.host.append(id, batch, REPLICATED_WITHIN, check).await
+        append_as_leader(&self.shard, id, batch, REPLICATED_WITHIN, check).await
     }
 }

@@ -13,7 +13,6 @@ use super::state_persistence::BACKOFF;
 use super::{Shares, refusal};
 use crate::batch_acquisition::Batches;
 use crate::dead_letter_records::{self, Origin, Target};
-use crate::host::ShareHost;
 use crate::record_delivery_state::SharePartition;
 use crate::snapshot::Unfinished;
 use bytes::Bytes;
@@ -59,7 +58,7 @@ const fn is_about_content(code: ErrorCode) -> bool {
     )
 }
 
-impl<H: ShareHost> Shares<H> {
+impl Shares {
     /// Runs as long as the queue.
     pub(super) async fn write_dead_letters(self: &Rc<Self>, queue: &Queue) {
         queue.has_dead_records().await;
@@ -69,7 +68,7 @@ impl<H: ShareHost> Shares<H> {
 
     async fn keep_writing(self: &Rc<Self>, queue: &Queue) {
         let subject = format!("{} of group {}", self.name_of(queue.id), queue.group);
-        let job = self.host.jobs().track(Kind::DeadLetters, subject);
+        let job = self.shard.jobs.track(Kind::DeadLetters, subject);
         let (mut attempt, mut backoff, mut warned_ms) = (Attempt::Many, BACKOFF, None);
         loop {
             if !queue.is_any_dead() {
@@ -84,7 +83,7 @@ impl<H: ShareHost> Shares<H> {
                 }
                 Err(error) if is_about_content(error.code) && attempt != Attempt::HeadersOnly => {
                     attempt = if attempt == Attempt::Many { Attempt::One } else { Attempt::HeadersOnly };
-                    self.host.runtime().yield_now().await;
+                    self.shard.runtime.yield_now().await;
                 }
                 Err(error) => {
                     let is_lasting = backoff.is_at_longest();
@@ -109,9 +108,9 @@ impl<H: ShareHost> Shares<H> {
                     }
                     if is_lasting && warned_ms.is_none_or(|warned_ms| self.now_ms() - warned_ms >= WARNED_EVERY_MS) {
                         warned_ms = Some(self.now_ms());
-                        tracing::warn!(target: "coreline_broker::share::dead_letters", group = %queue.group, "failed to write dead letters; will retry: {}", error.message);
+                        tracing::warn!(group = %queue.group, "failed to write dead letters; will retry: {}", error.message);
                     }
-                    self.host.runtime().sleep(backoff.next_pause()).await;
+                    self.shard.runtime.sleep(backoff.next_pause()).await;
                     // The topic may have been repaired meanwhile, so the refusals before prove nothing.
                     attempt = Attempt::Many;
                 }
@@ -122,15 +121,15 @@ impl<H: ShareHost> Shares<H> {
     /// Finishes the dead records of a group without a dead-letter topic, and counts and logs them.
     async fn drop_dead(&self, queue: &Queue, job: &Job) {
         let mut was_cut_off = false;
-        while !self.host.hears_controllers() {
+        while !self.hears_controllers() {
             let cause = "this broker has lost contact with the controllers, so the group may have a dead-letter topic";
             job.waits_for(cause, "check the controllers, and the network to them");
-            self.host.runtime().sleep(CONTACT_EVERY).await;
+            self.shard.runtime.sleep(CONTACT_EVERY).await;
             was_cut_off = true;
         }
         if was_cut_off {
             // The next attempt has the metadata that this broker has missed.
-            return self.host.runtime().sleep(METADATA_WITHIN).await;
+            return self.shard.runtime.sleep(METADATA_WITHIN).await;
         }
         let drop_all = |state: &mut SharePartition| {
             let ranges: Vec<_> = state.dead_ranges().map(|range| (range.first, range.last)).collect();
@@ -161,7 +160,7 @@ impl<H: ShareHost> Shares<H> {
         }
         let copies = settings.copies_records && attempt != Attempt::HeadersOnly;
         let originals = if copies { self.read_originals(queue, &mut dead).await? } else { Vec::new() };
-        let image = self.host.image();
+        let image = self.shard.image();
         let topic =
             image.topic_by_id(queue.id.topic).ok_or_else(|| refusal(ErrorCode::UnknownTopicId))?.name.to_string();
         let origin = Origin {
@@ -171,12 +170,12 @@ impl<H: ShareHost> Shares<H> {
             ids: format!("{}:{}", image.cluster_id, queue.id.topic),
             lineage: self.update(queue, |state| state.lineage().clone()).unwrap_or_default(),
         };
-        let log = topic_config(self.host.config(), &image, &target).0;
+        let log = topic_config(&self.shard.config, &image, &target).0;
         let bytes_max = log.max_message_bytes.min(usize::try_from(log.segment_bytes).unwrap_or(usize::MAX));
-        let (limits, wall_ms) = (Target { bytes_max, needs_keys: log.compacted }, self.host.runtime().wall_ms());
+        let (limits, wall_ms) = (Target { bytes_max, needs_keys: log.compacted }, self.shard.runtime.wall_ms());
         // Decompression may take milliseconds.
         let build = move || dead_letter_records::build(&origin, &dead, Batches::new(originals), limits, wall_ms);
-        let letters = self.host.helpers().run(build).await.map_err(|_| refusal(ErrorCode::UnknownServerError))?;
+        let letters = self.shard.helpers.run(build).await.map_err(|_| refusal(ErrorCode::UnknownServerError))?;
         let index = queue.id.index.0 as usize % target.partitions.len();
         let request = ShareCallRequest {
             payload: letters.batch.into(),
@@ -193,9 +192,9 @@ impl<H: ShareHost> Shares<H> {
     /// Reads the log from the first of some dead records on. If that is gone, it keeps only those that are gone in `dead`: the
     /// others get their copies in the next batch.
     async fn read_originals(&self, queue: &Queue, dead: &mut Vec<Unfinished>) -> Result<Vec<Bytes>, CommandError> {
-        let (host, failed) = (&self.host, |error: ReadError| CommandError::new(error.code, error.message));
+        let failed = |error: ReadError| CommandError::new(error.code, error.message);
         let (offset, log_start) =
-            (Offset(dead[0].first), host.load_end_offsets(queue.id).await.map_err(failed)?.log_start);
+            (Offset(dead[0].first), self.shard.store.log(queue.id).load_end_offsets().await.map_err(failed)?.log_start);
         if offset < log_start {
             dead.retain(|range| range.first < log_start.0);
             dead.iter_mut().for_each(|range| range.last = range.last.min(log_start.0 - 1));
@@ -204,7 +203,7 @@ impl<H: ShareHost> Shares<H> {
         let isolation = Isolation::ReadUncommitted;
         let read =
             ReadRequest { offset, max_bytes: READ_BYTES, at_least_one: true, isolation, current_leader_epoch: None };
-        let read = host.read(queue.id, read).await.map_err(failed)?;
+        let read = self.shard.store.log(queue.id).read(read).await.map_err(failed)?;
         // A new leader may not know yet what its predecessor has delivered. No records would pass for deleted ones.
         if read.high_watermark <= offset {
             let message = format!("the record at offset {offset} is not yet known to be committed");
@@ -216,26 +215,26 @@ impl<H: ShareHost> Shares<H> {
     /// Returns the topic with this name if it may get dead letters. Creates it if the broker's settings say so.
     async fn dead_letter_topic(&self, name: &str) -> Result<Arc<TopicImage>, CommandError> {
         let (config, refuse) =
-            (self.host.config(), |message| Err(CommandError::new(ErrorCode::InvalidTopicException, message)));
+            (&self.shard.config, |message| Err(CommandError::new(ErrorCode::InvalidTopicException, message)));
         let prefix = config.text(DEAD_LETTER_PREFIX);
         if !name.starts_with(&prefix) {
             return refuse(format!("the name of topic {name} must begin with \"{prefix}\" ({DEAD_LETTER_PREFIX})"));
         }
         let is_due = |image: &ClusterImage| {
             image.topic(name).is_none()
-                && config.flag(dynamic_values(image, self.host.node_id()), DEAD_LETTER_AUTO_CREATE)
+                && config.flag(dynamic_values(image, self.shard.node_id()), DEAD_LETTER_AUTO_CREATE)
         };
-        if self.host.look(is_due) {
+        if self.shard.controller.look(is_due) {
             let configs = [(DEAD_LETTER_ENABLE.to_owned(), "true".to_owned())].into();
             let (name, partitions) = (name.to_owned(), config.num_partitions);
             let topics = vec![NewTopic { name, partitions, replication_factor: -1, assignments: Vec::new(), configs }];
             if let Outcome::Topics(outcomes) =
-                self.host.submit(Command::CreateTopics { topics, validate_only: false }, None).await?
+                self.shard.submit(Command::CreateTopics { topics, validate_only: false }, None).await?
             {
                 outcomes.into_iter().try_for_each(|outcome| outcome.result.map(drop))?;
             }
         }
-        let image = self.host.image();
+        let image = self.shard.image();
         match image.topic(name).filter(|topic| !topic.partitions.is_empty()) {
             Some(topic) if image.mirrors.read_only(topic.id).is_some() => {
                 refuse(format!("topic {name} is read-only, because it is mirrored"))

@@ -6,14 +6,13 @@
 use super::messages::{Acquire, ShareMessage, ShareReply, ShareTask};
 use super::{Shares, refusal};
 use crate::batch_acquisition::Delivery;
-use crate::host::ShareHost;
 use crate::record_delivery_state::Allowance;
-use crate::session::SessionKey;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::share::Acknowledgement;
 use coreline_io::sync::Notify;
 use coreline_io::within;
+use coreline_node::net::share_session::SessionKey;
 use coreline_shards::ShardId;
 use futures_util::FutureExt;
 use futures_util::future::{Either, select};
@@ -59,14 +58,14 @@ impl Waiter {
 }
 
 /// Takes a fetch out of the lines when it ends, also if its connection is closed.
-struct InLine<'a, H: ShareHost> {
-    shares: &'a Shares<H>,
+struct InLine<'a> {
+    shares: &'a Shares,
     id: u64,
     group: &'a Arc<str>,
     at: BTreeMap<ShardId, Vec<PartitionId>>,
 }
 
-impl<H: ShareHost> InLine<'_, H> {
+impl InLine<'_> {
     fn leave(&mut self) {
         for (shard, partitions) in std::mem::take(&mut self.at) {
             self.shares.post(shard, ShareMessage::EndWait(self.id, Arc::clone(self.group), partitions));
@@ -74,22 +73,22 @@ impl<H: ShareHost> InLine<'_, H> {
     }
 }
 
-impl<H: ShareHost> Drop for InLine<'_, H> {
+impl Drop for InLine<'_> {
     fn drop(&mut self) {
         self.shares.waiting.borrow_mut().remove(&self.id);
         self.leave();
     }
 }
 
-impl<H: ShareHost> Shares<H> {
+impl Shares {
     /// Returns the shard of a partition that this broker leads.
     pub(crate) fn shard_of(&self, id: PartitionId) -> Result<ShardId, CommandError> {
-        self.host.look(|image| self.host.locate(image, id)).map(|(shard, _)| shard).map_err(refusal)
+        self.shard.controller.look(|image| self.locate(image, id)).map(|(shard, _)| shard).map_err(refusal)
     }
 
     /// Has all waiting requests of this shard answered now, because the node stops. Its coordinators have stopped already, so
     /// acknowledgements would wait in vain.
-    pub fn end_waits(&self) {
+    pub(crate) fn end_waits(&self) {
         self.all_queues().iter().for_each(|queue| self.end(queue, refusal(ErrorCode::NotLeaderOrFollower)));
         for waiter in self.waiting.borrow().values() {
             waiter.is_over.set(true);
@@ -103,7 +102,7 @@ impl<H: ShareHost> Shares<H> {
         self: &Rc<Self>,
         session: &SessionKey,
         all: Vec<(PartitionId, Vec<Acknowledgement>)>,
-    ) -> impl Future<Output = Results<()>> + use<H> {
+    ) -> impl Future<Output = Results<()>> + use<> {
         let (mut results, mut by_shard, mut replies) = (Results::new(), BTreeMap::<_, Vec<_>>::new(), Vec::new());
         for (id, each) in all {
             // This error stays if the node stops before the shard has replied.
@@ -133,7 +132,7 @@ impl<H: ShareHost> Shares<H> {
         client_gone: impl Future<Output = ()>,
     ) -> Results<Delivery> {
         let Wanted { mut allowance, min_bytes, mut max_bytes, max_wait, has_new } = wanted;
-        let (runtime, waiter) = (self.host.runtime(), Rc::new(Waiter::default()));
+        let (runtime, waiter) = (&self.shard.runtime, Rc::new(Waiter::default()));
         let mut line = InLine { shares: self, id: self.new_id(), group: &session.group, at: BTreeMap::new() };
         self.waiting.borrow_mut().insert(line.id, Rc::clone(&waiter));
         let (deadline, mut results) = (runtime.now().plus(max_wait), Results::new());
@@ -144,7 +143,7 @@ impl<H: ShareHost> Shares<H> {
                 return results;
             }
             let mut due = waiter.woken_by.take();
-            let index = Some(self.host.look(|image| image.index));
+            let index = Some(self.shard.controller.look(|image| image.index));
             if std::mem::replace(&mut image_index, index) != index {
                 // Partitions may have moved to other cores or brokers.
                 line.leave();
@@ -191,7 +190,7 @@ impl<H: ShareHost> Shares<H> {
                 let left = deadline.since(runtime.now());
                 let news = select(client_gone.as_mut(), waiter.notify.notified());
                 let news =
-                    within(self.host.runtime(), if polls { left.min(MIN_BYTES_INTERVAL) } else { left }, news).await;
+                    within(&self.shard.runtime, if polls { left.min(MIN_BYTES_INTERVAL) } else { left }, news).await;
                 if matches!(news, Some(Either::Left(_))) {
                     return results;
                 }

@@ -2,7 +2,6 @@
 
 use super::Shares;
 use super::active_share_partition::Queue;
-use crate::host::ShareHost;
 use crate::record_delivery_state::SharePartition;
 use coreline_io::within;
 use std::time::Duration;
@@ -22,14 +21,14 @@ impl Queue {
     }
 }
 
-impl<H: ShareHost> Shares<H> {
+impl Shares {
     /// Ends locks and backoffs. Returns when the queue is idle.
     pub(super) async fn run_timer(&self, queue: &Queue) {
         loop {
             let now_ms = self.now_ms();
             if now_ms < queue.armed_ms.get() {
                 let left = Duration::from_millis(now_ms.abs_diff(queue.armed_ms.get()));
-                within(self.host.runtime(), left, queue.rearmed.notified()).await;
+                within(&self.shard.runtime, left, queue.rearmed.notified()).await;
                 continue;
             }
             let pass = |state: &mut SharePartition| (state.expire(now_ms), state.next_deadline());

@@ -4,19 +4,19 @@
 use crate::backlog::Backlog;
 use crate::batch_acquisition::Delivery;
 use crate::record_delivery_state::Allowance;
-use crate::session::SessionKey;
 use coreline_formats::error_code::CommandError;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::share::call::Position;
 use coreline_formats::protocol::share::redrive::{RedriveRequest, Verdict};
 use coreline_formats::protocol::share::{Acknowledgement, Acquired};
+use coreline_node::net::share_session::SessionKey;
 use coreline_security::time_quota::TimeQuota;
 use coreline_shards::ShardId;
 use std::sync::Arc;
 
 /// A message about share groups.
 #[derive(Debug)]
-pub enum ShareMessage {
+pub(crate) enum ShareMessage {
     /// A request with the sender's id for it, and the quota for the receiver's time. Answered once, by `Reply`.
     Request(u64, ShareTask, TimeQuota),
     /// The reply to a `Request` of the receiver.
@@ -33,7 +33,7 @@ pub enum ShareMessage {
 
 /// What has become of a response, for the partitions of one shard.
 #[derive(Debug)]
-pub struct Settlement {
+pub(crate) struct Settlement {
     /// Whose response it is.
     pub session: SessionKey,
     /// The records that were acquired for it.
@@ -46,7 +46,7 @@ pub struct Settlement {
 
 /// A request about share groups.
 #[derive(Debug)]
-pub enum ShareTask {
+pub(crate) enum ShareTask {
     /// To shard 0: count a new session against the broker's limit. The shard is that of the core's own port, if the client
     /// uses these: it then has a session for each.
     Admit(SessionKey, Option<ShardId>),
@@ -62,7 +62,7 @@ pub enum ShareTask {
 
 /// A fetch of partitions of one shard.
 #[derive(Debug)]
-pub struct Acquire {
+pub(crate) struct Acquire {
     /// Who fetches.
     pub session: SessionKey,
     /// The partitions, in the order in which they are tried.
@@ -79,7 +79,7 @@ pub struct Acquire {
 
 /// The reply to the [`ShareTask`] of the same name.
 #[derive(Debug)]
-pub enum ShareReply {
+pub(crate) enum ShareReply {
     /// False if the limit is reached.
     Admit(bool),
     /// The result for each partition.

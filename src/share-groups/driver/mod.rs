@@ -56,24 +56,29 @@ mod turns;
 #[doc(hidden)] // For `coreline_usage`.
 pub use backlog_survey::share_partitions;
 pub(crate) use fetch_across_cores::Wanted;
-pub use messages::{Acquire, Settlement, ShareMessage, ShareReply, ShareTask};
+pub(crate) use messages::ShareMessage;
 
-use crate::host::ShareHost;
 use crate::metrics::{SharePartitionReport, ShareReport};
+use crate::oldest::OldestRecords;
 use crate::record_delivery_state::Outcomes;
 use active_share_partition::Queue;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::features::SHARE_VERSION;
 use coreline_config::share_keys::ShareSettings;
 use coreline_formats::error_code::{CommandError, ErrorCode};
-use coreline_formats::ids::PartitionId;
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_io::TaskGroup;
 use coreline_io::sync::{OneshotSender, oneshot};
+use coreline_node::Shard;
+use coreline_node::coordinator::groups::Groups;
+use coreline_node::cores::resolve::led_partition;
 use coreline_security::time_quota::TimeQuota;
 use coreline_shards::ShardId;
+use coreline_store::{OffsetQuery, ReadError};
 use futures_util::FutureExt;
 use futures_util::future::Either;
 use memory_limit::Memory;
+use messages::{ShareReply, ShareTask};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -93,8 +98,11 @@ type ByGroup = BTreeMap<Arc<str>, Rc<Queue>>;
 type Member = (Arc<str>, Arc<str>);
 
 /// The share-partitions of one shard, and the fetches of its connections. Lives as long as the shard.
-pub struct Shares<H: ShareHost> {
-    pub(crate) host: Rc<H>,
+pub struct Shares {
+    pub(crate) shard: Rc<Shard>,
+    groups: Rc<Groups>,
+    /// The first unread records that this shard has found, for groups of all types.
+    pub oldest: OldestRecords,
     /// By partition and group.
     queues: RefCell<BTreeMap<PartitionId, ByGroup>>,
     memory: Memory,
@@ -117,7 +125,7 @@ pub struct Shares<H: ShareHost> {
     dead_letters: Cell<u64>,
 }
 
-impl<H: ShareHost> std::fmt::Debug for Shares<H> {
+impl std::fmt::Debug for Shares {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Shares").field("partitions", &self.queues.borrow().len()).finish_non_exhaustive()
     }
@@ -128,13 +136,15 @@ pub(crate) fn refusal(code: ErrorCode) -> CommandError {
     CommandError::new(code, code.text())
 }
 
-impl<H: ShareHost> Shares<H> {
+impl Shares {
     /// Starts the share-partitions of a shard. Call this once per shard: it subscribes to the store's high watermarks.
-    pub fn start(host: &Rc<H>) -> Rc<Self> {
+    pub fn start(shard: &Rc<Shard>, groups: &Rc<Groups>) -> Rc<Self> {
         let shares = Rc::new(Self {
-            host: Rc::clone(host),
+            shard: Rc::clone(shard),
+            groups: Rc::clone(groups),
+            oldest: OldestRecords::default(),
             queues: RefCell::default(),
-            memory: Memory::new(host.config().share_bytes_of_shard(host.shards())),
+            memory: Memory::new(shard.config.share_bytes_of_shard(shard.shards)),
             turns: turns::Turns::default(),
             refused: RefCell::default(),
             surveys: backlog_survey::Surveys::default(),
@@ -149,7 +159,7 @@ impl<H: ShareHost> Shares<H> {
             dead_letters: Cell::default(),
         });
         let told = Rc::downgrade(&shares);
-        host.on_high_watermark(Rc::new(move |id, ends| {
+        shard.store.on_high_watermark(Rc::new(move |id, ends| {
             let Some(shares) = told.upgrade() else { return };
             for queue in shares.queues.borrow().get(&id).into_iter().flat_map(BTreeMap::values) {
                 queue.ends.set(ends);
@@ -159,7 +169,7 @@ impl<H: ShareHost> Shares<H> {
         let following = Rc::clone(&shares);
         shares.spawn("share images", async move {
             loop {
-                following.host.image_changed().await;
+                following.shard.controller.changed().await;
                 following.follow_image();
             }
         });
@@ -168,7 +178,7 @@ impl<H: ShareHost> Shares<H> {
 
     /// Checks that the cluster allows share groups.
     pub(crate) fn check_enabled(&self) -> Result<(), CommandError> {
-        if self.host.look(|image| image.features.level(SHARE_VERSION)) > 0 {
+        if self.shard.controller.look(|image| image.features.level(SHARE_VERSION)) > 0 {
             return Ok(());
         }
         let message = "Share groups are disabled. Enable them with `kafka-features upgrade --feature share.version=2`.";
@@ -178,24 +188,24 @@ impl<H: ShareHost> Shares<H> {
     /// Returns the settings of a group.
     pub(crate) fn settings(&self, group: &str) -> Arc<ShareSettings> {
         self.follow_image();
-        let (image, none) = (self.host.image(), BTreeMap::new());
+        let (image, none) = (self.shard.image(), BTreeMap::new());
         let (name, own) = image.group_configs.get(group).map_or(("", &none), |own| (group, own));
         if let Some(known) = self.settings.borrow().get(name) {
             return Arc::clone(known);
         }
-        let mut settings = ShareSettings::resolve(self.host.config(), own);
+        let mut settings = ShareSettings::resolve(&self.shard.config, own);
         settings.dead_letter_topic.take_if(|_| image.features.level(SHARE_VERSION) < DEAD_LETTERS_LEVEL);
         Arc::clone(self.settings.borrow_mut().entry(name.into()).or_insert(Arc::new(settings)))
     }
 
     /// Applies the newest metadata: ends the queues whose partitions have left, and changes the settings of the others.
     fn follow_image(&self) {
-        let index = self.host.look(|image| image.index);
+        let index = self.shard.controller.look(|image| image.index);
         if self.image_index.replace(index) == index {
             return;
         }
         self.settings.borrow_mut().clear();
-        let image = self.host.image();
+        let image = self.shard.image();
         for queue in self.all_queues() {
             // If an epoch was skipped, another broker may have led the partition meanwhile. Only a mirror truncates the log of
             // a leader, between two new epochs: the next queue then compares its state with the log.
@@ -218,20 +228,48 @@ impl<H: ShareHost> Shares<H> {
         self.queues.borrow().values().flat_map(BTreeMap::values).cloned().collect()
     }
 
+    /// Returns the shard that owns a partition which this broker leads, and the leader epoch.
+    ///
+    /// # Errors
+    /// The partition does not exist, or has another leader.
+    pub fn locate(&self, image: &ClusterImage, id: PartitionId) -> Result<(ShardId, i32), ErrorCode> {
+        let topic = image.visible_topic_by_id(id.topic).ok_or(ErrorCode::UnknownTopicId)?;
+        if coreline_cluster::settings::is_restoring(topic) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        let (resolved, partition) = led_partition(&self.shard, topic, id.index.0)?;
+        Ok((resolved.shard, partition.leader_epoch.0))
+    }
+
     /// Returns the leader epoch of a partition that this shard leads.
     fn leader_epoch(&self, image: &ClusterImage, id: PartitionId) -> Result<i32, CommandError> {
-        let (shard, epoch) = self.host.locate(image, id).map_err(refusal)?;
-        if shard == self.host.id() { Ok(epoch) } else { Err(refusal(ErrorCode::NotLeaderOrFollower)) }
+        let (shard, epoch) = self.locate(image, id).map_err(refusal)?;
+        if shard == self.shard.id { Ok(epoch) } else { Err(refusal(ErrorCode::NotLeaderOrFollower)) }
+    }
+
+    /// Returns true unless the controllers have long not accepted a heartbeat, so that settings may have changed unseen.
+    fn hears_controllers(&self) -> bool {
+        self.shard.lease.holds(self.shard.runtime.now())
+    }
+
+    /// Looks up an offset in a log of this shard.
+    async fn find_offset(
+        &self,
+        id: PartitionId,
+        query: OffsetQuery,
+        current: LeaderEpoch,
+    ) -> Result<Option<Offset>, ReadError> {
+        Ok(self.shard.store.log(id).list_offset(query, Some(current)).await?.map(|found| found.offset))
     }
 
     /// Returns the name of a partition for operators, such as `jobs-0`.
     fn name_of(&self, id: PartitionId) -> String {
-        let image = self.host.image();
+        let image = self.shard.image();
         image.topic_by_id(id.topic).map_or_else(|| id.to_string(), |topic| format!("{}-{}", topic.name, id.index.0))
     }
 
     fn now_ms(&self) -> i64 {
-        (self.host.runtime().now().nanos / 1_000_000) as i64
+        (self.shard.runtime.now().nanos / 1_000_000) as i64
     }
 
     fn new_id(&self) -> u64 {
@@ -239,37 +277,37 @@ impl<H: ShareHost> Shares<H> {
     }
 
     fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + 'static) {
-        drop(self.host.runtime().spawn(TaskGroup::Requests, name, task));
+        drop(self.shard.runtime.spawn(TaskGroup::Requests, name, task));
     }
 
     /// Sends a message to a shard, which may be this one, without waiting.
     fn post(&self, to: ShardId, message: ShareMessage) {
-        if to == self.host.id() {
+        if to == self.shard.id {
             return self.on_notice(to, message);
         }
-        let host = Rc::clone(&self.host);
+        let shard = Rc::clone(&self.shard);
         self.spawn("share event", async move {
-            host.post(to, message).await;
+            shard.post_feature(to, message).await;
         });
     }
 
     /// Has a shard begin a task, in the order of these calls. The result is the reply, or `None` if the node stops.
-    async fn begin(self: &Rc<Self>, to: ShardId, task: ShareTask) -> impl Future<Output = Option<ShareReply>> + use<H> {
-        if to == self.host.id() {
+    async fn begin(self: &Rc<Self>, to: ShardId, task: ShareTask) -> impl Future<Output = Option<ShareReply>> + use<> {
+        if to == self.shard.id {
             let reply = self.serve(to, task);
             return Either::Left(async move { Some(reply.await) });
         }
         let (id, (sender, receiver)) = (self.new_id(), oneshot());
         self.calls.borrow_mut().insert(id, sender);
         let request = ShareMessage::Request(id, task, TimeQuota::of_request());
-        if !self.host.post(to, request).await {
+        if !self.shard.post_feature(to, request).await {
             self.calls.borrow_mut().remove(&id);
         }
         Either::Right(receiver)
     }
 
     /// Begins a task of shard `from`. Acknowledgements are applied before this returns.
-    fn serve(self: &Rc<Self>, from: ShardId, task: ShareTask) -> impl Future<Output = ShareReply> + use<H> {
+    fn serve(self: &Rc<Self>, from: ShardId, task: ShareTask) -> impl Future<Output = ShareReply> + use<> {
         self.follow_image();
         match task {
             ShareTask::Admit(key, core) => {
@@ -286,12 +324,12 @@ impl<H: ShareHost> Shares<H> {
     }
 
     /// Handles a message of another shard.
-    pub fn on_message(self: &Rc<Self>, from: ShardId, message: ShareMessage) {
+    pub(crate) fn on_message(self: &Rc<Self>, from: ShardId, message: ShareMessage) {
         let ShareMessage::Request(id, task, quota) = message else { return self.on_notice(from, message) };
         let (shares, reply) = (Rc::clone(self), self.serve(from, task));
         self.spawn("share task", async move {
-            let reply = quota.measure(|| shares.host.runtime().now().nanos, pin!(reply)).await;
-            shares.host.post(from, ShareMessage::Reply(id, reply)).await;
+            let reply = quota.measure(|| shares.shard.runtime.now().nanos, pin!(reply)).await;
+            shares.shard.post_feature(from, ShareMessage::Reply(id, reply)).await;
         });
     }
 
@@ -309,8 +347,8 @@ impl<H: ShareHost> Shares<H> {
     }
 
     /// Returns what this shard contributes to the metrics.
-    pub async fn report(&self, pause: &impl AsyncFn()) -> ShareReport {
-        let (image, mut partitions) = (self.host.image(), Vec::new());
+    pub(crate) async fn report(&self, pause: &impl AsyncFn()) -> ShareReport {
+        let (image, mut partitions) = (self.shard.image(), Vec::new());
         for queue in self.all_queues() {
             if let (Some(state), Some(topic)) = (&*queue.state.borrow(), image.topic_by_id(queue.id.topic)) {
                 partitions.push(SharePartitionReport {

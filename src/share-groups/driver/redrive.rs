@@ -8,14 +8,13 @@ use super::active_share_partition::Queue;
 use super::messages::{ShareReply, ShareTask};
 use super::{Shares, refusal};
 use crate::batch_acquisition::Batches;
-use crate::host::ShareHost;
 use crate::letter_lookup::look_up;
 use crate::record_delivery_state::SharePartition;
-use crate::session::SessionKey;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::share::redrive::{Letter, Position, RedriveRequest, Verdict};
 use coreline_io::within;
+use coreline_node::net::share_session::SessionKey;
 use coreline_shards::ShardId;
 use coreline_store::{Isolation, ReadRequest};
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,7 +36,7 @@ const fn record_of(letter: &Letter) -> Record {
     (letter.offset, letter.epoch)
 }
 
-impl<H: ShareHost> Shares<H> {
+impl Shares {
     /// Has the shard of a partition carry out a valid request.
     pub(crate) async fn redrive(
         self: &Rc<Self>,
@@ -68,7 +67,7 @@ impl<H: ShareHost> Shares<H> {
     /// Returns the queue of a partition. A new one ends with the request, so it need not wait for its turn: it may exceed the
     /// memory plan, by a small part for all redrives together.
     fn open_for_redrive(self: &Rc<Self>, group: &str, id: PartitionId) -> Result<Rc<Queue>, CommandError> {
-        let planned = self.host.config().share_bytes_of_shard(self.host.shards());
+        let planned = self.shard.config.share_bytes_of_shard(self.shard.shards);
         if self.find(group, id).is_none() && self.memory.used() >= planned + planned / OVERDRAFT_PART {
             let message = "Share groups and other redrives use all memory that this core has for them.";
             return Err(CommandError::new(ErrorCode::RequestTimedOut, message));
@@ -85,7 +84,7 @@ impl<H: ShareHost> Shares<H> {
             open.map(record_of).collect()
         };
         let found = self.find_records(queue, self.update(queue, open).unwrap_or_default()).await?;
-        let (image, unfinished_max) = (self.host.image(), self.memory.unfinished_max(&queue.account));
+        let (image, unfinished_max) = (self.shard.image(), self.memory.unfinished_max(&queue.account));
         let judge = |state: &mut SharePartition| {
             if !request.validate_only {
                 // Letters that were deleted, one by one or with their topic, leave no gaps.
@@ -108,14 +107,14 @@ impl<H: ShareHost> Shares<H> {
         // The write also wakes a waiting fetch. `Earlier` needs it, too: the request before may not be durable yet.
         self.commit(queue).await?;
         if records > 0 && !request.validate_only {
-            tracing::info!(target: "coreline_broker::share::dead_letters", group = %queue.group, partition = %self.name_of(queue.id), records, "dead letters were redriven");
+            tracing::info!(group = %queue.group, partition = %self.name_of(queue.id), records, "dead letters were redriven");
         }
         Ok(verdicts)
     }
 
     /// Waits until the queue is loaded and its current state is durable, which also proves that it is the owner.
     async fn commit(&self, queue: &Queue) -> Result<(), CommandError> {
-        let durable = within(self.host.runtime(), DURABLE_WITHIN, queue.is_durable(queue.request_write())).await;
+        let durable = within(&self.shard.runtime, DURABLE_WITHIN, queue.is_durable(queue.request_write())).await;
         let message = "The group coordinator has not stored the state of the share-partition in time.";
         durable.unwrap_or_else(|| Err(CommandError::new(ErrorCode::RequestTimedOut, message)))
     }
@@ -127,7 +126,7 @@ impl<H: ShareHost> Shares<H> {
         records: BTreeSet<Record>,
     ) -> Result<BTreeMap<Record, Option<Verdict>>, CommandError> {
         self.follow_log_start(queue);
-        let (ends, runtime) = (queue.ends.get(), self.host.runtime());
+        let (ends, runtime) = (queue.ends.get(), &self.shard.runtime);
         let (mut found, mut wanted) = (BTreeMap::new(), Vec::new());
         for record in records {
             if record.0 < ends.log_start.0 {
@@ -147,7 +146,7 @@ impl<H: ShareHost> Shares<H> {
                 isolation: Isolation::ReadUncommitted,
                 current_leader_epoch: Some(LeaderEpoch(queue.leader_epoch.get())),
             };
-            let batches = match self.host.read_until(queue.id, request, until).await {
+            let batches = match self.shard.store.log(queue.id).read_until(request, Some(until)).await {
                 Ok(read) => Batches::new(read.records),
                 Err(error) if matches!(error.code, ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage) => {
                     return Err(CommandError::new(error.code, error.message));
@@ -157,7 +156,7 @@ impl<H: ShareHost> Shares<H> {
             };
             // Decompression may take milliseconds.
             let rest = wanted.clone();
-            let looked_up = self.host.helpers().run(move || look_up(batches, &rest)).await;
+            let looked_up = self.shard.helpers.run(move || look_up(batches, &rest)).await;
             let answers = looked_up.map_err(|_| refusal(ErrorCode::UnknownServerError))?;
             if answers.is_empty() {
                 break;

@@ -4,7 +4,6 @@
 //! records that arrive until then would be skipped. So it is chosen at the first refusal, and stored without a queue.
 
 use super::Shares;
-use crate::host::ShareHost;
 use crate::snapshot::Snapshot;
 use coreline_config::share_keys::OffsetReset;
 use coreline_formats::error_code::CommandError;
@@ -23,7 +22,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The refused partitions of each group since one of its sessions last ended, with their start offsets until these are stored.
 pub(super) type Refused = BTreeMap<Arc<str>, BTreeMap<PartitionId, Option<i64>>>;
 
-impl<H: ShareHost> Shares<H> {
+impl Shares {
     /// Has the start offsets of these partitions fixed, unless they were refused before.
     pub(super) fn begin_refused(self: &Rc<Self>, group: &Arc<str>, mut ids: Vec<PartitionId>) {
         if ids.is_empty() || matches!(self.settings(group).reset, OffsetReset::Earliest) {
@@ -54,7 +53,7 @@ impl<H: ShareHost> Shares<H> {
         // All are chosen before the first is stored, which takes much longer.
         let mut starts = Vec::with_capacity(ids.len());
         for id in ids {
-            let epoch = self.host.look(|image| self.leader_epoch(image, id)).ok();
+            let epoch = self.shard.controller.look(|image| self.leader_epoch(image, id)).ok();
             let start = async { self.first_start_offset(&group, id, LeaderEpoch(epoch?)).await.ok() };
             match start.await {
                 Some(start) => {
@@ -66,13 +65,13 @@ impl<H: ShareHost> Shares<H> {
                     known.remove(&id);
                 }),
             }
-            self.host.runtime().yield_if_due().await;
+            self.shard.runtime.yield_if_due().await;
         }
         for part in starts.chunks(AT_ONCE) {
             let store = async |&(id, start): &(PartitionId, i64)| {
                 while self.store_start(&group, id, start).await.is_err() && self.start_at_refusal(&group, id).is_some()
                 {
-                    self.host.runtime().sleep(RETRY_AFTER).await;
+                    self.shard.runtime.sleep(RETRY_AFTER).await;
                 }
             };
             join_all(part.iter().map(store)).await;
@@ -81,7 +80,7 @@ impl<H: ShareHost> Shares<H> {
 
     /// Stores a start offset if the partition has none. A queue or another leader does that by itself.
     async fn store_start(self: &Rc<Self>, group: &str, id: PartitionId, start: i64) -> Result<(), CommandError> {
-        let epoch = self.host.look(|image| self.leader_epoch(image, id)).ok();
+        let epoch = self.shard.controller.look(|image| self.leader_epoch(image, id)).ok();
         let Some(epoch) = epoch.filter(|_| self.find(group, id).is_none()) else { return Ok(()) };
         let about = |operation, epoch| ShareCallRequest {
             group: group.to_owned(),

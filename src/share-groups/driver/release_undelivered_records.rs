@@ -11,15 +11,14 @@
 
 use super::Shares;
 use super::messages::{Settlement, ShareMessage};
-use crate::host::ShareHost;
-use crate::session::SessionKey;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::share::Acquired;
+use coreline_node::net::share_session::SessionKey;
 use coreline_shards::ShardId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-impl<H: ShareHost> Shares<H> {
+impl Shares {
     /// Tells the shards of a session's partitions about a response. It waits until the messages are queued, so that the next
     /// request of the session, or its end, does not overtake them.
     pub(crate) async fn settle(
@@ -32,7 +31,7 @@ impl<H: ShareHost> Shares<H> {
         let muted_ms = i64::try_from(muted_for.as_millis()).unwrap_or(i64::MAX);
         let mut by_shard = BTreeMap::<ShardId, Vec<_>>::new();
         if muted_ms > 0 {
-            by_shard.extend((0..self.host.shards()).map(|shard| (ShardId(shard as u16), Vec::new())));
+            by_shard.extend((0..self.shard.shards).map(|shard| (ShardId(shard as u16), Vec::new())));
         }
         for (id, acquired) in records {
             // The locks of a partition that has left this broker are gone.
@@ -42,10 +41,10 @@ impl<H: ShareHost> Shares<H> {
         }
         for (shard, records) in by_shard {
             let settlement = Settlement { session: session.clone(), records, is_sent, muted_ms };
-            if shard == self.host.id() {
+            if shard == self.shard.id {
                 self.settle_here(&settlement);
             } else {
-                self.host.post(shard, ShareMessage::Settle(settlement)).await;
+                self.shard.post_feature(shard, ShareMessage::Settle(settlement)).await;
             }
         }
     }

@@ -2,13 +2,12 @@
 
 use super::messages::{ShareMessage, ShareReply, ShareTask};
 use super::{COUNTING_SHARD, Shares};
-use crate::host::ShareHost;
-use crate::session::SessionKey;
+use coreline_node::net::share_session::SessionKey;
 use coreline_shards::ShardId;
 use std::rc::Rc;
 use std::sync::Arc;
 
-impl<H: ShareHost> Shares<H> {
+impl Shares {
     /// Counts a new session against `group.share.max.share.sessions`. Returns false if the limit is reached.
     pub(crate) async fn admit(self: &Rc<Self>, key: &SessionKey, core: Option<ShardId>) -> bool {
         matches!(
@@ -21,7 +20,7 @@ impl<H: ShareHost> Shares<H> {
         let (mut sessions, member) = (self.sessions.borrow_mut(), (group, member));
         // A member's new session takes the place of its old one, whose connection may not have been closed yet.
         if !sessions.get(&member).is_some_and(|ids| ids.contains_key(&core)) {
-            if self.session_count.get() as i64 >= self.host.config().integer("group.share.max.share.sessions") {
+            if self.session_count.get() as i64 >= self.shard.config.integer("group.share.max.share.sessions") {
                 return false;
             }
             self.session_count.set(self.session_count.get() + 1);
@@ -31,8 +30,8 @@ impl<H: ShareHost> Shares<H> {
     }
 
     /// Ends a session, and releases its records on all shards.
-    pub fn end_session(&self, key: &SessionKey) {
-        for shard in 0..self.host.shards() {
+    pub(crate) fn end_session(&self, key: &SessionKey) {
+        for shard in 0..self.shard.shards {
             self.post(ShardId(shard as u16), ShareMessage::EndSession(key.clone()));
         }
     }

@@ -5,7 +5,6 @@
 
 use super::active_share_partition::Queue;
 use super::{Shares, refusal};
-use crate::host::ShareHost;
 use crate::record_delivery_state::SharePartition;
 use crate::snapshot::Snapshot;
 use coreline_formats::error_code::{CommandError, ErrorCode};
@@ -25,7 +24,7 @@ const FAILED_FOR: Duration = Duration::from_millis(500);
 /// The largest number of ranges of dropped records in one line of the log.
 const RANGES_IN_A_LINE: usize = 100;
 
-impl<H: ShareHost> Shares<H> {
+impl Shares {
     /// Runs until the queue ends.
     pub(super) async fn keep_up(self: Rc<Self>, queue: Rc<Queue>) {
         let work = async {
@@ -39,7 +38,7 @@ impl<H: ShareHost> Shares<H> {
         // No version is that high, so this waits for the error.
         select(pin!(queue.is_durable(i64::MAX)), pin!(work)).await;
         if queue.check().is_err() {
-            self.host.runtime().sleep(FAILED_FOR).await;
+            self.shard.runtime.sleep(FAILED_FOR).await;
         }
         self.end(&queue, refusal(ErrorCode::NotLeaderOrFollower));
     }
@@ -64,13 +63,12 @@ impl<H: ShareHost> Shares<H> {
             true => Snapshot::at(self.first_start_offset(&queue.group, queue.id, current).await.map_err(unreadable)?),
             false => Snapshot::decode(&claimed.payload).map_err(|error| invalid(error.to_string()))?,
         };
-        let ends = self.host.load_end_offsets(queue.id).await.map_err(unreadable)?;
+        let ends = self.shard.store.log(queue.id).load_end_offsets().await.map_err(unreadable)?;
         let current = LeaderEpoch(queue.leader_epoch.get());
         let common_end =
             self.common_end((queue.id, current), &mut snapshot, ends.log_end.0).await.map_err(unreadable)?;
         if common_end < snapshot.end {
-            tracing::warn!(target: "coreline_broker::share::upkeep",
-                group = %queue.group,
+            tracing::warn!(group = %queue.group,
                 partition = %self.name_of(queue.id),
                 "a share group goes back from offset {} to {common_end}: the log does not have the records that it had passed",
                 snapshot.end
@@ -93,7 +91,8 @@ impl<H: ShareHost> Shares<H> {
     ) -> Result<i64, ReadError> {
         let mut common_end = snapshot.end.min(log_end);
         while let Some(epoch) = snapshot.lineage.newest() {
-            let EpochEnd { leader_epoch, end_offset } = self.host.epoch_end(id, epoch, current).await?;
+            let EpochEnd { leader_epoch, end_offset } =
+                self.shard.store.log(id).offset_for_leader_epoch(epoch, Some(current)).await?;
             if snapshot.lineage.compare((leader_epoch, end_offset), &mut common_end) {
                 break;
             }
@@ -121,7 +120,7 @@ impl<H: ShareHost> Shares<H> {
             |(first, last): &(i64, i64)| if first == last { first.to_string() } else { format!("{first}-{last}") };
         for ranges in ranges.chunks(RANGES_IN_A_LINE) {
             let offsets = ranges.iter().map(text).collect::<Vec<_>>().join(",");
-            tracing::warn!(target: "coreline_broker::share::upkeep", group = %queue.group, partition = %self.name_of(queue.id), %offsets, "a share group drops records: {why}");
+            tracing::warn!(group = %queue.group, partition = %self.name_of(queue.id), %offsets, "a share group drops records: {why}");
         }
     }
 
@@ -132,7 +131,7 @@ impl<H: ShareHost> Shares<H> {
                 queue.changed.notified().await;
             }
             // Let the other requests of this round add their acknowledgements.
-            self.host.runtime().yield_now().await;
+            self.shard.runtime.yield_now().await;
             let mut sequence = 0;
             let write = || {
                 sequence = queue.version.get();
@@ -146,9 +145,9 @@ impl<H: ShareHost> Shares<H> {
             };
             if let Err(error) = self.insist(queue, write).await {
                 if matches!(error.code, ErrorCode::FencedStateEpoch | ErrorCode::GroupIdNotFound) {
-                    return tracing::debug!(target: "coreline_broker::share::upkeep", group = %queue.group, partition = %queue.id, "a share-partition is fenced");
+                    return tracing::debug!(group = %queue.group, partition = %queue.id, "a share-partition is fenced");
                 }
-                tracing::warn!(target: "coreline_broker::share::upkeep", group = %queue.group, partition = %queue.id, "failed to store a share-partition: {}", error.message);
+                tracing::warn!(group = %queue.group, partition = %queue.id, "failed to store a share-partition: {}", error.message);
                 return self.fail(queue, CommandError::new(ErrorCode::UnknownServerError, error.message));
             }
             queue.durable.set(sequence);
@@ -172,7 +171,7 @@ impl<H: ShareHost> Shares<H> {
                     // The coordinator's metadata is behind. If the topic was deleted, this queue is about to end.
                     | E::UnknownTopicOrPartition,
                     ..
-                }) => self.host.runtime().sleep(backoff.next_pause()).await,
+                }) => self.shard.runtime.sleep(backoff.next_pause()).await,
                 result => return result,
             }
         }

@@ -8,10 +8,9 @@
 
 use super::active_share_partition::Queue;
 use super::{Shares, refusal};
-use crate::host::ShareHost;
-use crate::session::SessionKey;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
+use coreline_node::net::share_session::SessionKey;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -66,7 +65,7 @@ impl Queue {
     }
 }
 
-impl<H: ShareHost> Shares<H> {
+impl Shares {
     /// Ends queues for partitions of a fetch that the memory limit would refuse, and moves these partitions to the front. Returns
     /// their number.
     pub(super) fn make_room(&self, session: &SessionKey, partitions: &mut Vec<PartitionId>, now_ms: i64) -> usize {

@@ -3,7 +3,6 @@
 
 use super::check_group;
 use crate::driver::Shares;
-use crate::host::ShareHost;
 use coreline_coordinators::share_state::progress::ProgressRequest;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::{PartitionId, TopicId};
@@ -21,8 +20,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// Handles the request.
-pub async fn handle<H: ShareHost>(
-    shares: &Rc<Shares<H>>,
+pub(crate) async fn handle(
+    shares: &Rc<Shares>,
     rights: &Rights,
     request: AlterShareGroupOffsetsRequest,
 ) -> AlterShareGroupOffsetsResponse {
@@ -33,14 +32,14 @@ pub async fn handle<H: ShareHost>(
     }
 }
 
-async fn alter<H: ShareHost>(
-    shares: &Rc<Shares<H>>,
+async fn alter(
+    shares: &Rc<Shares>,
     rights: &Rights,
     request: AlterShareGroupOffsetsRequest,
 ) -> Result<Vec<TopicResult>, CommandError> {
     shares.check_enabled()?;
     check_group(rights, Operation::Read, &request.group_id)?;
-    let (image, mut offsets, mut results) = (shares.host.image(), BTreeMap::<PartitionId, i64>::new(), Vec::new());
+    let (image, mut offsets, mut results) = (shares.shard.image(), BTreeMap::<PartitionId, i64>::new(), Vec::new());
     for wanted in request.topics {
         let allowed = rights.check(Operation::Read, Resource::Topic(&wanted.topic_name));
         let topic = allowed.and_then(|()| image.topic(&wanted.topic_name).ok_or(ErrorCode::UnknownTopicOrPartition));

@@ -2,7 +2,6 @@
 
 use super::check_group;
 use crate::driver::{Shares, refusal};
-use crate::host::ShareHost;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::protocol::codec::text;
 use coreline_security::Resource;
@@ -15,8 +14,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// Handles the request.
-pub async fn handle<H: ShareHost>(
-    shares: &Rc<Shares<H>>,
+pub(crate) async fn handle(
+    shares: &Rc<Shares>,
     rights: &Rights,
     request: DeleteShareGroupOffsetsRequest,
 ) -> DeleteShareGroupOffsetsResponse {
@@ -27,8 +26,8 @@ pub async fn handle<H: ShareHost>(
     }
 }
 
-async fn delete<H: ShareHost>(
-    shares: &Rc<Shares<H>>,
+async fn delete(
+    shares: &Rc<Shares>,
     rights: &Rights,
     request: DeleteShareGroupOffsetsRequest,
 ) -> Result<Vec<TopicResult>, CommandError> {
@@ -37,7 +36,7 @@ async fn delete<H: ShareHost>(
     let group: Arc<str> = request.group_id.as_str().into();
     let status = shares.find_group(&group, false).await??;
     let known: BTreeSet<_> = status.topics.iter().map(|topic| topic.id).collect();
-    let (image, mut remove, mut results) = (shares.host.image(), BTreeSet::new(), Vec::new());
+    let (image, mut remove, mut results) = (shares.shard.image(), BTreeSet::new(), Vec::new());
     for wanted in request.topics {
         let allowed = rights.check(Operation::Read, Resource::Topic(&wanted.topic_name)).map_err(refusal);
         let found = allowed.and_then(|()| match image.topic(&wanted.topic_name) {

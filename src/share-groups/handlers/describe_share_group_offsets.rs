@@ -3,7 +3,6 @@
 
 use super::check_group;
 use crate::driver::{Shares, refusal};
-use crate::host::ShareHost;
 use coreline_coordinators::groups::share::SharePositions;
 use coreline_coordinators::share_state::progress::ProgressRequest;
 use coreline_coordinators::share_state::snapshot::Snapshot;
@@ -31,8 +30,8 @@ use std::sync::Arc;
 const GROUPS_MAX: usize = 10_000;
 
 /// Handles the request.
-pub async fn handle<H: ShareHost>(
-    shares: &Rc<Shares<H>>,
+pub(crate) async fn handle(
+    shares: &Rc<Shares>,
     rights: &Rights,
     request: &Request,
     asked: DescribeShareGroupOffsetsRequest,
@@ -52,7 +51,7 @@ pub async fn handle<H: ShareHost>(
                 Err(error) => refused_group(&error),
             };
             groups.push(group.with_group_id(group_id));
-            shares.host.runtime().yield_if_due().await;
+            shares.shard.runtime.yield_if_due().await;
         }
     }
     DescribeShareGroupOffsetsResponse::default().with_groups(groups)
@@ -76,8 +75,8 @@ fn merged(wanted: Vec<WantedGroup>) -> Vec<WantedGroup> {
     groups
 }
 
-async fn describe<H: ShareHost>(
-    shares: &Rc<Shares<H>>,
+async fn describe(
+    shares: &Rc<Shares>,
     rights: &Rights,
     request: &Request,
     group: Arc<str>,
@@ -92,7 +91,7 @@ async fn describe<H: ShareHost>(
         Err(error) if is_missing(&error) => BTreeMap::new(),
         listed => listed?.into_iter().collect(),
     };
-    let image = shares.host.image();
+    let image = shares.shard.image();
     let mut topics = match wanted.is_none() || with_backlog {
         true => shares.find_group(&group, false).await?.map(|status| status.topics).unwrap_or_default(),
         false => Vec::new(),
@@ -118,7 +117,7 @@ async fn describe<H: ShareHost>(
     } else if request.header.api_version >= WITH_LAG {
         ends = shares.high_watermarks(stored.keys().copied().filter(|id| ids.contains(&id.topic))).await;
     }
-    let wall_ms = shares.host.runtime().wall_ms();
+    let wall_ms = shares.shard.runtime.wall_ms();
     let mut states = BTreeMap::new();
     for (id, stored) in stored {
         if let Ok(snapshot) = Snapshot::decode(&stored.snapshot) {
@@ -127,7 +126,7 @@ async fn describe<H: ShareHost>(
                 (snapshot.start(), stored.leader_epoch, ends.get(&id).map_or(-1, |end| snapshot.lag(*end))),
             );
         }
-        shares.host.runtime().yield_if_due().await;
+        shares.shard.runtime.yield_if_due().await;
     }
     let topic = |(name, indexes): (String, Vec<i32>)| {
         let allowed = rights.check(Operation::Describe, Resource::Topic(&name));

@@ -1,12 +1,12 @@
 //! The APIs with which share groups get records and manage their offsets, one in each file. The group coordinator serves those
 //! about members.
 
-pub mod alter_share_group_offsets;
-pub mod delete_share_group_offsets;
-pub mod describe_share_group_offsets;
-pub mod redrive_records;
-pub mod share_call;
-pub mod share_fetch;
+pub(crate) mod alter_share_group_offsets;
+pub(crate) mod delete_share_group_offsets;
+pub(crate) mod describe_share_group_offsets;
+pub(crate) mod redrive_records;
+pub(crate) mod share_call;
+pub(crate) mod share_fetch;
 
 use crate::driver::refusal;
 use coreline_formats::error_code::{CommandError, ErrorCode};

@@ -5,7 +5,6 @@
 
 use super::check_group;
 use crate::driver::{Shares, refusal};
-use crate::host::ShareHost;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::share::redrive::{Letter, RedriveRequest, RedriveResponse, Verdict};
@@ -14,7 +13,7 @@ use coreline_security::{Resource, Rights};
 use std::rc::Rc;
 
 /// Handles the request.
-pub async fn handle<H: ShareHost>(shares: &Rc<Shares<H>>, rights: &Rights, request: RedriveRequest) -> RedriveResponse {
+pub(crate) async fn handle(shares: &Rc<Shares>, rights: &Rights, request: RedriveRequest) -> RedriveResponse {
     match redrive(shares, rights, request).await {
         Ok(all) => RedriveResponse { verdicts: all.into_iter().map(|each| each as i8).collect(), ..Default::default() },
         Err(error) => {
@@ -23,15 +22,11 @@ pub async fn handle<H: ShareHost>(shares: &Rc<Shares<H>>, rights: &Rights, reque
     }
 }
 
-async fn redrive<H: ShareHost>(
-    shares: &Rc<Shares<H>>,
-    rights: &Rights,
-    request: RedriveRequest,
-) -> Result<Vec<Verdict>, CommandError> {
+async fn redrive(shares: &Rc<Shares>, rights: &Rights, request: RedriveRequest) -> Result<Vec<Verdict>, CommandError> {
     check_group(rights, Operation::Read, &request.group)?;
     rights.check(Operation::Read, Resource::Topic(&request.topic)).map_err(refusal)?;
     shares.check_enabled()?;
-    let image = shares.host.image();
+    let image = shares.shard.image();
     let is_valid = |letter: &Letter| {
         letter.from.is_valid() && letter.position.is_valid() && letter.from <= letter.position && letter.offset >= 0
     };
@@ -45,7 +40,7 @@ async fn redrive<H: ShareHost>(
     if image.topic(&request.topic).is_none_or(|topic| topic.id != id.topic) {
         return Err(refusal(ErrorCode::UnknownTopicId));
     }
-    shares.host.locate(&image, id).map_err(refusal)?;
+    shares.locate(&image, id).map_err(refusal)?;
     // Spans outlast an offset reset. Those of unknown partitions would use up their limit, and one that ends in a future epoch
     // would cover the letters of all epochs before it. Both errors are retriable, because this broker's metadata may lag.
     let letters_in = PartitionId { topic: TopicId(request.letters_in.0), index: PartitionIndex(request.letters_in.1) };
@@ -55,14 +50,14 @@ async fn redrive<H: ShareHost>(
     }
     check_written(shares, letters_in, epoch, &request).await?;
     // The partition may have moved during the check.
-    let (shard, _) = shares.host.locate(&shares.host.image(), id).map_err(refusal)?;
+    let (shard, _) = shares.locate(&shares.shard.image(), id).map_err(refusal)?;
     shares.redrive(shard, id, request).await
 }
 
 /// Refuses spans that end beyond the high watermark in the current leader `epoch`: they would cover letters that are not written
 /// yet. Positions of earlier epochs precede all future letters. The error is retriable, because a new leader's high watermark lags.
-async fn check_written<H: ShareHost>(
-    shares: &Rc<Shares<H>>,
+async fn check_written(
+    shares: &Rc<Shares>,
     letters_in: PartitionId,
     epoch: i32,
     request: &RedriveRequest,

@@ -1,7 +1,6 @@
 //! ShareCall, an API of Coreline between brokers: the state of share-partitions, high watermarks, and dead letters.
 
 use crate::driver::{Shares, refusal};
-use crate::host::ShareHost;
 use coreline_formats::protocol::share::call::{ShareCallRequest, ShareCallResponse};
 use coreline_security::Resource;
 use coreline_security::Rights;
@@ -9,11 +8,7 @@ use coreline_security::acl_binding::Operation;
 use std::rc::Rc;
 
 /// Handles the request.
-pub async fn handle<H: ShareHost>(
-    shares: &Rc<Shares<H>>,
-    rights: &Rights,
-    request: ShareCallRequest,
-) -> ShareCallResponse {
+pub(crate) async fn handle(shares: &Rc<Shares>, rights: &Rights, request: ShareCallRequest) -> ShareCallResponse {
     let result = match rights.check(Operation::ClusterAction, Resource::Cluster) {
         Ok(()) => shares.answer(request).await,
         Err(code) => Err(refusal(code)),

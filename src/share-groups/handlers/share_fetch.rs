@@ -3,16 +3,19 @@
 //! when the connection has [sent it](responded).
 
 use crate::driver::{Shares, Wanted, refusal};
-use crate::host::{Consumer, ShareHost};
 use crate::record_delivery_state::Allowance;
-use crate::session::{CLOSE, OPEN, SessionKey, ShareSession};
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::ResponseFrame;
 use coreline_formats::protocol::share::{FetchLimits, PartitionResponse, ShareRequest, ShareResponse};
+use coreline_node::metrics::TopicFetches;
+use coreline_node::net::RequestContext;
+use coreline_node::net::share_session::{CLOSE, OPEN, SessionKey, ShareSession};
+use coreline_node::requests::current_leaders::tell_share_consumer;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use futures_util::future::join;
+use std::cell::RefMut;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -23,30 +26,30 @@ const MEMBER_ID_MAX: usize = 36;
 const SMALL_RESPONSE: usize = 256 << 10;
 
 /// Handles the request.
-pub async fn handle<H: ShareHost>(
-    shares: &Rc<Shares<H>>,
-    consumer: &impl Consumer,
+pub(crate) async fn handle(
+    shares: &Rc<Shares>,
+    context: &RequestContext,
     request: ShareRequest,
     must_be_small: bool,
 ) -> ResponseFrame {
-    let response = match begin(shares, consumer, &request).await {
-        Ok(begun) => serve(shares, consumer, begun, request, must_be_small).await,
+    let response = match begin(shares, context, &request).await {
+        Ok(begun) => serve(shares, context, begun, request, must_be_small).await,
         Err(error) => ShareResponse { error: Some(error), ..ShareResponse::default() },
     };
     let of_partitions = response.partitions.iter().flat_map(|(_, each)| [&each.fetch_error, &each.acknowledge_error]);
     for error in of_partitions.chain([&response.error]).flatten() {
-        consumer.count_error(error.code);
+        shares.shard.meters.count_error(context.request.api.key, error.code);
     }
-    response.encode(consumer.request())
+    response.encode(&context.request)
 }
 
 /// Tells the partitions whether the records of the last response were sent, and for how long their holder cannot acknowledge.
-pub fn responded<'a, H: ShareHost>(
-    shares: &'a Shares<H>,
+pub(crate) fn responded<'a>(
+    shares: &'a Shares,
     sessions: &mut [ShareSession],
     is_sent: bool,
     muted_for: Duration,
-) -> impl Future<Output = ()> + use<'a, H> {
+) -> impl Future<Output = ()> + use<'a> {
     let take = |session: &mut ShareSession| {
         let is_affected = !session.unsent.is_empty() || !muted_for.is_zero();
         is_affected.then(|| (session.key.clone(), std::mem::take(&mut session.unsent)))
@@ -61,15 +64,15 @@ pub fn responded<'a, H: ShareHost>(
 
 /// Checks a request and counts it in its session. Returns the session, its partitions in the order for this fetch, and whether
 /// some of them are new.
-async fn begin<H: ShareHost>(
-    shares: &Rc<Shares<H>>,
-    consumer: &impl Consumer,
+async fn begin(
+    shares: &Rc<Shares>,
+    context: &RequestContext,
     request: &ShareRequest,
 ) -> Result<(SessionKey, Vec<PartitionId>, bool), CommandError> {
     let invalid = |message: &str| CommandError::new(ErrorCode::InvalidRequest, message);
     shares.check_enabled()?;
     let group = request.group.as_deref().ok_or_else(|| invalid("The group id must not be null."))?;
-    consumer.rights().check(Operation::Read, Resource::Group(group)).map_err(refusal)?;
+    context.rights.check(Operation::Read, Resource::Group(group)).map_err(refusal)?;
     let member = request.member.as_deref().filter(|id| (1..=MEMBER_ID_MAX).contains(&id.len()));
     let member = member.ok_or_else(|| invalid("The member id must have 1 to 36 characters."))?;
     if let Some(limits) = request.fetch {
@@ -88,23 +91,23 @@ async fn begin<H: ShareHost>(
         }
         // The connection has the session before it is counted, so that it is not counted for ever if the client disconnects.
         let key = {
-            let mut sessions = consumer.sessions();
+            let mut sessions = sessions_of(context);
             // As in Kafka, a member that opens its session again keeps its records.
             let earlier = sessions.extract_if(.., |session| is_own(session)).next();
-            let new =
-                || SessionKey { group: group.into(), member: member.into(), id: shares.host.runtime().next_u64() };
+            let new = || SessionKey { group: group.into(), member: member.into(), id: shares.shard.runtime.next_u64() };
             let key = earlier.map_or_else(new, |session| session.key);
             sessions.push(ShareSession::new(key.clone()));
             key
         };
-        if !shares.admit(&key, consumer.core()).await {
-            consumer.sessions().pop();
+        let core = context.session.borrow().core;
+        if !shares.admit(&key, core).await {
+            sessions_of(context).pop();
             // As in Kafka: the client asks again at once.
-            shares.host.runtime().sleep(max_wait(shares, limits).min(Duration::from_secs(1))).await;
+            shares.shard.runtime.sleep(max_wait(shares, limits).min(Duration::from_secs(1))).await;
             return Err(refusal(ErrorCode::ShareSessionLimitReached));
         }
     }
-    let mut sessions = consumer.sessions();
+    let mut sessions = sessions_of(context);
     let session = sessions.iter_mut().find(|session| is_own(session));
     let session = session.ok_or_else(|| refusal(ErrorCode::ShareSessionNotFound))?;
     if request.epoch == CLOSE {
@@ -117,30 +120,38 @@ async fn begin<H: ShareHost>(
     if request.fetch.is_some() && !request.renews {
         partitions.extend(&session.partitions);
         // At random, because fetches alternate with acknowledgements: a rotation by the epoch would skip partitions.
-        let first = shares.host.runtime().next_u64() as usize % partitions.len().max(1);
+        let first = shares.shard.runtime.next_u64() as usize % partitions.len().max(1);
         partitions.rotate_left(first);
     }
     Ok((session.key.clone(), partitions, has_new))
 }
 
-fn max_wait<H: ShareHost>(shares: &Shares<H>, limits: FetchLimits) -> Duration {
+/// Returns the sessions of the connection. Do not hold them across an await.
+fn sessions_of(context: &RequestContext) -> RefMut<'_, Vec<ShareSession>> {
+    RefMut::map(context.session.borrow_mut(), |session| &mut session.share_sessions)
+}
+
+fn max_wait(shares: &Shares, limits: FetchLimits) -> Duration {
     // A client whose machine has failed does not close its connection.
-    let idle_max = shares.host.config().connection_idle_ms.map_or(Duration::MAX, Duration::from_millis);
+    let idle_max = shares.shard.config.connection_idle_ms.map_or(Duration::MAX, Duration::from_millis);
     Duration::from_millis(u64::try_from(limits.max_wait_ms).unwrap_or(0)).min(idle_max)
 }
 
-async fn serve<H: ShareHost>(
-    shares: &Rc<Shares<H>>,
-    consumer: &impl Consumer,
+async fn serve(
+    shares: &Rc<Shares>,
+    context: &RequestContext,
     (key, mut partitions, has_new): (SessionKey, Vec<PartitionId>, bool),
     request: ShareRequest,
     must_be_small: bool,
 ) -> ShareResponse {
-    let (host, mut responses) = (&shares.host, BTreeMap::<PartitionId, PartitionResponse>::new());
+    let shard = &shares.shard;
+    let mut responses = BTreeMap::<PartitionId, PartitionResponse>::new();
     let may_read = |id: &PartitionId| {
-        host.look(|image| {
+        shard.controller.look(|image| {
             let topic = image.visible_topic_by_id(id.topic).ok_or(ErrorCode::UnknownTopicId)?;
-            consumer.rights().check(Operation::Read, Resource::Topic(&topic.name)).map(|()| consumer.note_read(topic))
+            context.rights.check(Operation::Read, Resource::Topic(&topic.name)).map(|()| {
+                context.session.borrow_mut().note_access(shard.audit.as_ref(), &context.request, topic, false);
+            })
         })
     };
     let mut acknowledgements = Vec::new();
@@ -160,19 +171,21 @@ async fn serve<H: ShareHost>(
         may_read(id).map_err(|code| responses.entry(*id).or_default().fetch_error = Some(refusal(code))).is_ok()
     });
     for id in acknowledgements.iter().map(|(id, _)| id).chain(&partitions) {
-        shares.shard_of(*id).into_iter().for_each(|shard| consumer.touch(shard));
+        // So that the connection may move to the core of its partitions.
+        shares.shard_of(*id).into_iter().for_each(|owner| context.session.borrow_mut().touched.add(owner, 1));
     }
     let confirmations = shares.acknowledge(&key, acknowledgements).await;
     let fetch = async {
         let limits = request.fetch.filter(|limits| limits.max_records > 0 && !partitions.is_empty())?;
         let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
-        let max_bytes = size(limits.max_bytes).min(host.config().fetch_bytes_max).min(consumer.fetch_bytes_max());
+        let max_bytes = size(limits.max_bytes).min(shard.config.fetch_bytes_max).min(context.usage.fetch_bytes_max());
         let max_bytes = if must_be_small { max_bytes.min(SMALL_RESPONSE) } else { max_bytes };
         let allowance =
             Allowance { records: i64::from(limits.max_records), is_exact: limits.acquire_mode == 1, is_empty: true };
         let (min_bytes, max_wait) = (size(limits.min_bytes).min(max_bytes), max_wait(shares, limits));
         let wanted = Wanted { allowance, min_bytes, max_bytes, max_wait, has_new };
-        Some(shares.fetch(&key, &partitions, wanted, consumer.gone()).await)
+        let client = context.watch_client();
+        Some(shares.fetch(&key, &partitions, wanted, async move { client.gone().await }).await)
     };
     let (confirmations, fetched) = join(confirmations, fetch).await;
     for (id, result) in confirmations {
@@ -181,24 +194,25 @@ async fn serve<H: ShareHost>(
     let mut fetched = fetched.unwrap_or_default();
     // As for Fetch requests, a poll counts even if it finds nothing.
     for id in &partitions {
-        if !fetched.contains_key(id) && host.look(|image| image.topic_by_id(id.topic).is_some()) {
-            consumer.count_fetch(id.topic, 0);
+        if !fetched.contains_key(id) && shard.controller.look(|image| image.topic_by_id(id.topic).is_some()) {
+            shard.meters.count_fetches(id.topic, TopicFetches { reads: 1, bytes: 0, failed: 0 });
         }
     }
     let deliveries = || fetched.iter().filter_map(|(id, result)| Some((*id, result.as_ref().ok()?)));
     let records: Vec<_> = deliveries().map(|(id, delivery)| (id, delivery.acquired.clone())).collect();
-    if !consumer.may_deliver(deliveries().map(|(_, delivery)| delivery.bytes).sum()) {
+    if !context.usage.may_deliver(deliveries().map(|(_, delivery)| delivery.bytes).sum(), shard.runtime.now()) {
         fetched.retain(|_, result| result.is_err());
         shares.settle(&key, records, false, Duration::ZERO).await;
-    } else if let Some(session) = consumer.sessions().iter_mut().find(|each| each.key == key) {
+    } else if let Some(session) = sessions_of(context).iter_mut().find(|each| each.key == key) {
         session.unsent = records;
     }
     for (id, result) in fetched {
         let response = responses.entry(id).or_default();
         match result {
             Ok(delivery) => {
-                if host.image().topic_by_id(id.topic).is_some() {
-                    consumer.count_fetch(id.topic, delivery.bytes);
+                if shard.image().topic_by_id(id.topic).is_some() {
+                    let fetches = TopicFetches { reads: 1, bytes: delivery.bytes as u64, failed: 0 };
+                    shard.meters.count_fetches(id.topic, fetches);
                 }
                 (response.records, response.acquired) = (delivery.records, delivery.acquired);
             }
@@ -206,11 +220,11 @@ async fn serve<H: ShareHost>(
         }
     }
     if request.epoch == CLOSE {
-        consumer.sessions().retain(|session| session.key != key);
+        sessions_of(context).retain(|session| session.key != key);
         shares.end_session(&key);
     }
     let mut partitions: Vec<_> = responses.into_iter().collect();
-    let leaders = consumer.name_leaders(&mut partitions);
+    let leaders = tell_share_consumer(shard, context.listener(), &mut partitions);
     let lock_duration_ms = shares.settings(&key.group).lock_duration_ms as i32;
     ShareResponse { error: None, lock_duration_ms, partitions, leaders }
 }

@@ -6,8 +6,6 @@ use coreline_io::IoErrorKind;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// The released target of these log messages.
-const LOGGER: &str = "coreline_store::compaction";
 /// The shortest wait after a failed attempt, even if `log.cleaner.backoff.ms` is less.
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(100);
 
@@ -33,7 +31,7 @@ impl Compactor {
         match error {
             CleanError::Changed => self.cleaner_queue.postpone(partition.id, later),
             CleanError::Later(why) | CleanError::NoSpace(why) => {
-                tracing::warn!(target: LOGGER, partition = %partition.dir_name(), why, "failed to compact the partition; will retry");
+                tracing::warn!(partition = %partition.dir_name(), why, "failed to compact the partition; will retry");
                 if self.partitions.get_active(partition.id).is_some() {
                     self.cleaner_queue.failing.failed(partition, why);
                 }
@@ -44,8 +42,7 @@ impl Compactor {
                 if !self.lifecycle.is_open() || known.is_none() {
                     return;
                 }
-                tracing::error!(target: LOGGER,
-                    partition = %partition.dir_name(),
+                tracing::error!(partition = %partition.dir_name(),
                     why,
                     "failed to compact the partition; will not retry until a restart or a change of its configuration"
                 );

@@ -21,9 +21,6 @@ use coreline_formats::protocol::topic_name::{DAMAGED_SUFFIX, STRAY_SUFFIX};
 use coreline_io::TaskGroup;
 use std::rc::Rc;
 
-/// The released target of these log messages.
-const LOGGER: &str = "coreline_store::replicas::damaged";
-
 impl Replicas {
     /// See [`crate::PartitionLog::give_up_damaged`].
     pub(crate) fn give_up_damaged(&self, id: PartitionId, is_given_up: bool) {
@@ -144,18 +141,16 @@ impl Replicas {
         // The cleaner may have found the corruption.
         self.cleaner_queue.try_again(id);
         match aside {
-            Some(aside) if is_leftover => tracing::info!(target: LOGGER,
-                partition = %name,
+            Some(aside) if is_leftover => tracing::info!(partition = %name,
                 "the files of an earlier replica are incomplete; fetching all records. They are kept in {}",
                 aside.display()
             ),
-            Some(aside) => tracing::warn!(target: LOGGER,
-                partition = %name,
+            Some(aside) => tracing::warn!(partition = %name,
                 "the replica is corrupt; fetching all records again. The old files are kept in {}",
                 aside.display()
             ),
             None => {
-                tracing::warn!(target: LOGGER, partition = %name, "the partition directory is missing; fetching all records again")
+                tracing::warn!(partition = %name, "the partition directory is missing; fetching all records again")
             }
         }
         Ok(())

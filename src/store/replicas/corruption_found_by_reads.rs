@@ -44,7 +44,7 @@ impl Replicas {
                 Ok(()) if self.partitions.get_active(partition.id).is_none() => {}
                 Ok(()) => self.damage.found_damage(partition.id),
                 Err(error) => {
-                    tracing::warn!(target: "coreline_store::replicas::unreadable", partition = %partition.dir_name(), "{UNREADABLE}: {}", error.message);
+                    tracing::warn!(partition = %partition.dir_name(), "{UNREADABLE}: {}", error.message);
                 }
             }
         }

@@ -7,8 +7,8 @@ use crate::producer::REQUEST_TIMEOUT;
 use crate::scenario::Scenario;
 use crate::small_cluster::{Cluster, lost, scenario, with_cluster_of};
 use crate::topics::ServerNumber;
-use coreline_broker::fatal::ExitReason;
 use coreline_config::shared_defaults::{BrokerDefaults, differences};
+use coreline_node::fatal::ExitReason;
 use std::collections::BTreeMap;
 
 const HOURS: &str = "log.retention.hours";

@@ -9,8 +9,8 @@
 //! | a startup exits for lack of space, if it [needs some](may_lack_space) | another program no longer takes the space that the node frees |
 
 use crate::topics::ServerNumber;
-use coreline_broker::fatal::ExitReason;
 use coreline_io::Monotonic;
+use coreline_node::fatal::ExitReason;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;

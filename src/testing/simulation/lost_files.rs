@@ -19,9 +19,9 @@ use crate::small_cluster::{ALL, Cluster, lost, scenario, with_cluster_of};
 use crate::topics::ServerNumber;
 use crate::world::{World, fail, server_name};
 use bytes::Bytes;
-use coreline_broker::fatal::ExitReason;
 use coreline_cluster::controller::format::NewFile;
 use coreline_io::sim::SimRng;
+use coreline_node::fatal::ExitReason;
 use std::rc::Rc;
 use std::time::Duration;
 

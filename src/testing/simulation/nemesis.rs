@@ -24,9 +24,9 @@ use crate::returned_disks;
 use crate::scenario::{Fault, pick};
 use crate::topics::ServerNumber;
 use crate::world::{World, server_name};
-use coreline_broker::fatal::ExitReason;
 use coreline_formats::ids::BrokerId;
 use coreline_io::sim::{DiskFaults, DiskOp, SimNode, SimRng};
+use coreline_node::fatal::ExitReason;
 use std::rc::Rc;
 use std::time::Duration;
 

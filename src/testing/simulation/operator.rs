@@ -12,10 +12,10 @@ use crate::scenario::{Fault, Scenario, pick};
 use crate::topics::ServerNumber;
 use crate::unclean_topic;
 use crate::world::{World, server_name};
-use coreline_broker::fatal::ExitReason;
 use coreline_cluster::controller::PartitionImage;
 use coreline_formats::ids::BrokerId;
 use coreline_io::sim::SimRng;
+use coreline_node::fatal::ExitReason;
 use std::time::Duration;
 
 /// Makes the generator of a seed differ from the one for its other choices.

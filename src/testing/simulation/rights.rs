@@ -279,7 +279,7 @@ async fn change_rights(world: &Rc<World>, hosts: &mut Hosts, rng: &SimRng) {
     rights.is_over.set(true);
 }
 
-/// Watches where each request gets the newest ACLs (`Connection::serve_request` in `broker/net/connection.rs`), and
+/// Watches where each request gets the newest ACLs (`Connection::serve_request` in `node/net/connection.rs`), and
 /// that no server serves before it has the metadata of its new life (`register` in `broker/server.rs`).
 #[test]
 fn what_was_taken_away_is_refused_by_every_server() {

@@ -9,11 +9,11 @@ use crate::probe::{self, BATCH_BYTES, PARTITIONS, Probe};
 use crate::replicas;
 use crate::topics::ServerNumber;
 use crate::world::{World, fail, server_name};
-use coreline_broker::fatal::ExitReason;
 use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_formats::log::partition_metadata;
 use coreline_formats::protocol::topic_name::parse_directory;
 use coreline_io::sim::{SimNode, SimRng};
+use coreline_node::fatal::ExitReason;
 use std::path::Path;
 use std::rc::Rc;
 

@@ -34,7 +34,7 @@ fn changes_are_logged_with_their_client_also_as_json() {
     node.stop();
 }
 
-/// Watches the call of `ServerSecurity::log_closed` in `Connection::serve` (`broker/net/connection.rs`).
+/// Watches the call of `ServerSecurity::log_closed` in `Connection::serve` (`node/net/connection.rs`).
 #[test]
 fn clients_that_send_nonsense_do_not_fill_the_log() {
     let dir = directory();

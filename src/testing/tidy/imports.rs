@@ -4,7 +4,7 @@
 use super::Source;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A module path that begins with the crate's folder: `["broker", "net", "frames"]`.
+/// A module path that begins with the crate's folder: `["node", "net", "frames"]`.
 type Module = Vec<String>;
 
 /// A longer chain of re-exports than this is a loop.
@@ -12,7 +12,7 @@ const REEXPORTS_MAX: usize = 10;
 
 /// The imports between the files of `src/` that are not tests.
 pub(super) struct Imports {
-    /// The files that each file imports. Names are without `src/` and `.rs`: `broker/net/mod`.
+    /// The files that each file imports. Names are without `src/` and `.rs`: `node/net/mod`.
     files: BTreeMap<String, BTreeSet<String>>,
 }
 

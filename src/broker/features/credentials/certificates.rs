@@ -1,8 +1,8 @@
 //! Warns of certificates that expire soon, in `coreline status` and in the log.
 
-use crate::Shard;
-use crate::security::tls::{ExpiryWatch, MirrorExpiryWatch, expiry_warnings};
 use coreline_mirror::tls_of_source;
+use coreline_node::Shard;
+use coreline_node::security::tls::{ExpiryWatch, MirrorExpiryWatch, expiry_warnings};
 use coreline_security::certificate_expiry::WARNING_KIND;
 use std::time::Duration;
 

@@ -1,10 +1,10 @@
 //! Reports dynamic key stores and trust stores that cannot be loaded. The broker then goes on with other ones, which may expire,
 //! or trust a CA that was removed.
 
-use crate::Shard;
-use crate::security::tls::StoreState;
 use coreline_config::dynamic_stores::listener_of;
 use coreline_jobs::{Job, Kind};
+use coreline_node::Shard;
+use coreline_node::security::tls::StoreState;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;

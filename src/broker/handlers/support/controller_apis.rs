@@ -12,9 +12,9 @@ use crate::handlers::{
     unregister_broker, unregister_controller, update_features,
 };
 use crate::metrics::PageSource;
-use crate::net::Close;
 use bytes::Bytes;
 use coreline_formats::protocol::{ApiKey, Request, ResponseFrame, codec};
+use coreline_node::net::Close;
 use kafka_protocol::protocol::Request as CodecRequest;
 
 /// The APIs, besides ApiVersions, sorted by key.

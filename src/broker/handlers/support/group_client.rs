@@ -1,10 +1,10 @@
 //! What the handlers of group APIs have in common.
 
-use crate::coordinator::groups::Groups;
-use crate::net::RequestContext;
 use coreline_cluster::controller::features::GROUP_VERSION;
 use coreline_coordinators::groups::Client;
 use coreline_formats::error_code::ErrorCode;
+use coreline_node::coordinator::groups::Groups;
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use futures_util::future::{Either, select};

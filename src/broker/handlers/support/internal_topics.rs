@@ -1,8 +1,8 @@
 //! Creates the internal topics of coordinators for requests that need them, without keeping a client waiting.
 
-use crate::Shard;
-use crate::coordinator::internal_topic::InternalTopic;
 use coreline_formats::error_code::ErrorCode;
+use coreline_node::Shard;
+use coreline_node::coordinator::internal_topic::InternalTopic;
 use futures_util::future::{Either, select};
 use std::pin::pin;
 use std::rc::Rc;

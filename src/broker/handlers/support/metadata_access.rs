@@ -1,16 +1,16 @@
 //! What requests about the cluster's metadata need of the node that handles them. Brokers and controllers have it, so
 //! that both serve these requests.
 
-use crate::Shard;
-use crate::controller::ControllerHandle;
-use crate::cores::core_brokers::CoreBrokers;
-use crate::long_work::{ENTRIES_ON_CORE_MAX, LongWork};
-use crate::net::RequestContext;
-use crate::security::quota_usage::Usage;
 use coreline_cluster::controller::{ClusterImage, CommandError};
 use coreline_config::BrokerConfig;
 use coreline_formats::ids::BrokerId;
 use coreline_io::Runtime;
+use coreline_node::Shard;
+use coreline_node::controller_handle::ControllerHandle;
+use coreline_node::cores::core_brokers::CoreBrokers;
+use coreline_node::long_work::{ENTRIES_ON_CORE_MAX, LongWork};
+use coreline_node::net::RequestContext;
+use coreline_node::security::quota_usage::Usage;
 use coreline_security::time_quota::TimeQuota;
 use coreline_security::{Identity, Rights};
 use std::sync::Arc;

@@ -5,13 +5,13 @@
 //! within seconds, so it then keeps only the names that it has had copies of, or that such applications read: a copy may be
 //! deleted to be made anew.
 
-use crate::Shard;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::{Link, LinkState};
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_io::Monotonic;
 use coreline_mirror::driver::{MirrorCall, MirrorReply};
 use coreline_mirror::topic_selection::Selection;
+use coreline_node::Shard;
 use coreline_security::acl_binding::ResourceKind;
 use coreline_shards::ShardId;
 use std::cell::{Cell, LazyCell, RefCell};

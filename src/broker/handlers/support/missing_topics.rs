@@ -2,16 +2,16 @@
 //! the client is then told to ask again, and the topic is created in the background.
 
 use super::mirrored_names::MirroredNames;
-use crate::Shard;
-use crate::coordinator::groups::offsets_topic;
-use crate::coordinator::transactions::state_topic;
-use crate::security::quota_usage::Usage;
 use coreline_cluster::controller::replica_placement::candidates;
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, NewTopic, Outcome};
 use coreline_cluster::settings::cluster_values;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::topic_name;
 use coreline_io::TaskGroup;
+use coreline_node::Shard;
+use coreline_node::coordinator::groups::offsets_topic;
+use coreline_node::coordinator::transactions::state_topic;
+use coreline_node::security::quota_usage::Usage;
 use futures_util::future::{Either, LocalBoxFuture, select};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

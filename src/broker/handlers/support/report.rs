@@ -1,9 +1,9 @@
 //! What the handlers of a shard contribute to its report for a scrape.
 
-use crate::coordinator::groups::Groups;
-use crate::coordinator::transactions::Transactions;
-use crate::handlers::fetch::FetchHandler;
-use crate::metrics::HandlerStats;
+use coreline_node::coordinator::groups::Groups;
+use coreline_node::coordinator::transactions::Transactions;
+use coreline_node::fetch::FetchHandler;
+use coreline_node::metrics::HandlerStats;
 use std::sync::Arc;
 
 /// Counts sessions, groups and transactional ids. Calls `pause` after each short step.

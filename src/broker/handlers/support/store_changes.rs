@@ -2,11 +2,11 @@
 
 use super::config_resources::own_values;
 use super::metadata_access::MetadataAccess;
-use crate::security::tls::check_stores;
 use coreline_cluster::controller::commands::{ConfigChange, ResourceRef};
 use coreline_config::dynamic_stores::listener_of;
 use coreline_config::{AlterOperation, Scope, alter};
 use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_node::security::tls::check_stores;
 use std::collections::BTreeSet;
 
 fn named_listeners(change: &ConfigChange) -> impl Iterator<Item = &str> {

@@ -1,8 +1,8 @@
 //! What the handlers of transaction APIs have in common.
 
-use crate::net::RequestContext;
 use coreline_coordinators::transactions::TopicPartition;
 use coreline_formats::error_code::ErrorCode;
+use coreline_node::net::RequestContext;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::TopicName;

@@ -3,14 +3,13 @@
 use super::harness::*;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
-use kafka_protocol::messages::alter_configs_request as old;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{
     AlterConfigsRequest, CreateTopicsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
-    ListConfigResourcesRequest,
+    ListConfigResourcesRequest, alter_configs_request as old,
 };
 
 const TOPIC: i8 = 2;

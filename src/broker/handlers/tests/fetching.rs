@@ -198,7 +198,7 @@ fn min_bytes_counts_records_beyond_the_size_limits() {
 }
 
 /// Returns the first partition of the topic, and the store that has it.
-fn first_partition(node: &Node) -> (PartitionId, Rc<crate::disks::Stores>) {
+fn first_partition(node: &Node) -> (PartitionId, Rc<coreline_node::disks::Stores>) {
     let id = node.image().topic("t").unwrap().partition_id(0);
     let cores = node.handlers.borrow();
     let mut stores = cores.iter().map(|core| &core.shard().store);

@@ -2,8 +2,6 @@
 
 use super::harness::*;
 use crate::http_link::{LocalRequest, answer_one};
-use crate::net::on_behalf::Asker;
-use crate::net::request_memory::RequestMemory;
 use bytes::{Bytes, BytesMut};
 use coreline_cluster::controller::MetadataRecord;
 use coreline_cluster::controller::security::SecurityChange;
@@ -13,6 +11,8 @@ use coreline_formats::protocol::client_frame::{decode_answer, encode_request};
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::describe_load::{DescribeLoadRequest, DescribeLoadResponse};
 use coreline_formats::protocol::forward::{ForwardRequest, ForwardResponse};
+use coreline_node::net::on_behalf::Asker;
+use coreline_node::net::request_memory::RequestMemory;
 use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind, WILDCARD};
 use coreline_security::{Acl, Principal};
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse};

@@ -2,7 +2,6 @@
 
 use super::harness::*;
 use super::producing::{produce, topic_data};
-use crate::coordinator::groups::offsets_topic::OFFSETS_TOPIC;
 use bytes::Bytes;
 use coreline_cluster::controller::MetadataRecord;
 use coreline_coordinators::groups::Request;
@@ -11,6 +10,7 @@ use coreline_formats::ids::PartitionIndex;
 use coreline_formats::log::log_config::LogConfig;
 use coreline_formats::protocol::codec::text;
 use coreline_io::sim::DiskOp;
+use coreline_node::coordinator::groups::offsets_topic::OFFSETS_TOPIC;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
@@ -253,7 +253,7 @@ fn a_commit_for_a_deleted_topic_does_not_count_for_the_next_one_with_its_name() 
         node.create("t", 2, &[]).await;
         drop(ready(&node).await);
         let cores = node.handlers.borrow().clone();
-        let coordinator = |name: &str| cores[0].groups.find(name).expect("there is one node").1;
+        let coordinator = |name: &str| cores[0].apis.groups.find(name).expect("there is one node").1;
         // The first core stands for the controller, and is not the first to know.
         let name = (0..).map(|n| format!("g{n}")).find(|name| coordinator(name).0 > 0).expect("there are more cores");
         let mut image = (*node.image()).clone();
@@ -596,10 +596,10 @@ fn a_broker_that_stops_does_not_say_that_it_has_no_groups() {
         drop(ready(&node).await);
         let handlers = Rc::clone(&node.handlers.borrow()[0]);
         handlers.shard().shutdown.request();
-        node.until(|| handlers.groups.hosted().is_empty()).await;
+        node.until(|| handlers.apis.groups.hosted().is_empty()).await;
         let request = |after| Request::ListGroups { request: ListGroupsRequest::default(), after };
         let client = coreline_coordinators::coordinator::Client::default();
-        let listed = handlers.groups.list(|_| true, &client, request, |_| None).await;
+        let listed = handlers.apis.groups.list(|_| true, &client, request, |_| None).await;
         assert_eq!(listed, Err(ErrorCode::CoordinatorLoadInProgress));
     });
 }

@@ -1,23 +1,6 @@
 //! Simulated nodes of several shards with the real log and handlers, but without Raft, and a client.
 
-use crate::Shard;
-use crate::controller::{ControllerHandle, role_of};
-use crate::cores::connection_hand_over::{Arrivals, ConnectionMover};
-use crate::cores::connection_steering::SteeringRules;
-use crate::cores::core_brokers::CoreBrokers;
-use crate::cores::messages::{BrokerMesh, Event, Reply, Request};
-use crate::cores::partition_gate::PartitionGate;
-use crate::cores::partition_requests;
 use crate::handlers::Handlers;
-use crate::metrics::{Latencies, Meters, RoutingCounts, core_load};
-use crate::net::ConnectionSlots;
-use crate::net::connection::ConnectionLimits;
-use crate::net::listener::{self, ListenerOptions, OpenListener};
-use crate::net::request_memory::RequestMemory;
-use crate::net::timeline::CurrentRequest;
-use crate::peers::Peers;
-use crate::security::ServerSecurity;
-use crate::write_refusals::WriteRefusals;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use coreline_cluster::controller::node_messages::{Follower, QuorumState};
 use coreline_cluster::controller::{
@@ -32,6 +15,24 @@ use coreline_formats::protocol;
 use coreline_io::sim::{SimNode, SimOptions, SimWorld};
 use coreline_io::sync::Semaphore;
 use coreline_io::{ListenOptions, Runtime, Socket, Stream, TaskGroup};
+use coreline_node::Shard;
+use coreline_node::apply_image::role_of;
+use coreline_node::controller_handle::ControllerHandle;
+use coreline_node::cores::connection_hand_over::{Arrivals, ConnectionMover};
+use coreline_node::cores::connection_steering::SteeringRules;
+use coreline_node::cores::core_brokers::CoreBrokers;
+use coreline_node::cores::messages::{BrokerMesh, Event, Reply, Request};
+use coreline_node::cores::partition_gate::PartitionGate;
+use coreline_node::cores::partition_requests;
+use coreline_node::metrics::{Latencies, Meters, RoutingCounts, core_load};
+use coreline_node::net::ConnectionSlots;
+use coreline_node::net::connection::ConnectionLimits;
+use coreline_node::net::listener::{ListenerOptions, OpenListener};
+use coreline_node::net::request_memory::RequestMemory;
+use coreline_node::net::timeline::CurrentRequest;
+use coreline_node::peers::Peers;
+use coreline_node::security::ServerSecurity;
+use coreline_node::write_refusals::WriteRefusals;
 use coreline_security::authorizer::AuthorizerRules;
 use coreline_shards::{Blocking, MeshHandler, ReplyTo, ShardId};
 use coreline_store::{EndOffsets, LogStore, PartitionSpec, StoreOptions};
@@ -137,7 +138,7 @@ impl MeshHandler<BrokerMesh> for MeshRouter {
     fn on_event(&self, from: ShardId, event: Event) {
         match event {
             Event::Connection(connection) => self.arrivals.push(connection),
-            event => self.handlers.get().expect("the shard exists").on_event(from, event),
+            event => self.handlers.get().expect("the shard exists").dispatcher.on_event(from, event),
         }
     }
 }
@@ -358,12 +359,12 @@ impl Node {
                     runtime: runtime.clone(),
                     id: ctx.shard,
                     shards: ctx.shards,
-                    first_copies: crate::first_copies::FirstCopies::new(config.clone()),
+                    first_copies: coreline_node::first_copies::FirstCopies::new(config.clone()),
                     session_slots: coreline_formats::protocol::fetch_session::SessionSlots::shared(
                         config.fetch_session_slots,
                     ),
                     config,
-                    store: crate::disks::Stores::one(store),
+                    store: coreline_node::disks::Stores::one(store),
                     mesh: ctx.mesh.clone(),
                     jobs: coreline_jobs::Jobs::new(runtime.clone()),
                     peers: Peers::new(runtime.clone(), Blocking::inline(), format!("broker-{id}")),
@@ -377,19 +378,19 @@ impl Node {
                     latencies: Rc::clone(&latencies),
                     meters: Rc::clone(&meters),
                     objective: None,
-                    move_pace: coreline_balancer::broker_move_throttle::MovePace::default(),
+                    move_pace: coreline_node::move_pace::MovePace::default(),
                     current_request: CurrentRequest::default(),
                     gate: PartitionGate::default(),
                     write_refusals: WriteRefusals::default(),
                     missing_internal_topics: std::cell::RefCell::default(),
                     helpers: coreline_shards::Blocking::inline(),
-                    long_work: crate::long_work::LongWork::new(Blocking::inline()),
-                    coordinator_work: crate::long_work::LongWork::new(Blocking::inline()),
+                    long_work: coreline_node::long_work::LongWork::new(Blocking::inline()),
+                    coordinator_work: coreline_node::long_work::LongWork::new(Blocking::inline()),
                     move_lock: Semaphore::new(1),
                     audit: None,
                     offset_resets: RefCell::default(),
                     producer_ids: Default::default(),
-                    lease: crate::lease::Lease::default(),
+                    lease: coreline_node::lease::Lease::default(),
                     symptom: std::cell::Cell::default(),
                     security: Vec::new(),
                 });
@@ -434,8 +435,7 @@ impl Node {
                     let socket = runtime.listen(address, options).await.unwrap();
                     listeners.push(OpenListener { socket, id: ListenerId(0), core: Some(ctx.shard) });
                 }
-                let shard = Rc::clone(handlers.shard());
-                listener::serve(runtime, listeners, handlers, options, shard.has_left()).await;
+                Rc::clone(&handlers.dispatcher).serve(listeners, options).await;
                 Ok(())
             }
         });
@@ -516,7 +516,7 @@ impl Node {
 
     /// Returns the number of fetches that wait for records.
     pub(super) fn waiting_fetches(&self) -> usize {
-        self.handlers.borrow().iter().map(|handlers| handlers.fetch.watches().waiting()).sum()
+        self.handlers.borrow().iter().map(|handlers| handlers.dispatcher.fetch.watches().waiting()).sum()
     }
 
     /// Waits until something is true.

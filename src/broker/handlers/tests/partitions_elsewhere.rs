@@ -2,9 +2,6 @@
 
 use super::harness::*;
 use super::replicas::{LONG_MS, to_first, write};
-use crate::Shard;
-use crate::cores::messages::MoveStep;
-use crate::cores::partition_moves::{carry_out, run_move};
 use crate::handlers::move_partition;
 use coreline_cluster::controller::{Command, Member, NamedAddress, NewTopic};
 use coreline_formats::error_code::ErrorCode;
@@ -12,6 +9,9 @@ use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::move_partition::MovePartitionRequest;
 use coreline_io::TaskGroup;
+use coreline_node::Shard;
+use coreline_node::cores::messages::MoveStep;
+use coreline_node::cores::partition_moves::{carry_out, run_move};
 use coreline_shards::ShardId;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;

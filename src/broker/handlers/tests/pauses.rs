@@ -12,11 +12,6 @@ use crate::handlers::{
     incremental_alter_configs, list_groups, list_offsets, list_partition_reassignments, list_transactions, metadata,
     offset_fetch,
 };
-use crate::long_work::ENTRIES_ON_CORE_MAX;
-use crate::net::request_memory::RequestMemory;
-use crate::net::timeline::RequestTimeline;
-use crate::net::{Presence, RequestContext, Session};
-use crate::security::quota_usage::Usage;
 use coreline_cluster::controller::topic_cores::MAX_CORES;
 use coreline_cluster::controller::{ConfigResource, MetadataRecord};
 use coreline_config::ListenerId;
@@ -25,6 +20,11 @@ use coreline_formats::protocol::client_frame::decode_answer;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::{Api, ApiKey, Request, RequestHeader};
 use coreline_monitoring::latency::{Stage, Timeline};
+use coreline_node::long_work::ENTRIES_ON_CORE_MAX;
+use coreline_node::net::request_memory::RequestMemory;
+use coreline_node::net::timeline::RequestTimeline;
+use coreline_node::net::{Presence, RequestContext, Session};
+use coreline_node::security::quota_usage::Usage;
 use coreline_security::{Identity, Rights, SecurityProtocol};
 use coreline_shards::ShardId;
 use coreline_shards::mesh::CALL_CREDITS;
@@ -90,7 +90,7 @@ fn others_are_served_while_many_coordinators_and_partitions_are_looked_up() {
     node.world.block_on(async {
         drop(ready(&node).await);
         let handlers = Rc::clone(&node.handlers.borrow()[0]);
-        let (shard, coordinators) = (handlers.shard(), (&*handlers.groups, &*handlers.transactions));
+        let (shard, coordinators) = (handlers.shard(), (&*handlers.apis.groups, &*handlers.apis.transactions));
         let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![text("g"); COUNT as usize]);
         let finding = context(ApiKey::FindCoordinator, 4);
         let (response, pauses) = count_pauses(find_coordinator::handle(shard, coordinators, &finding, request)).await;
@@ -227,7 +227,7 @@ fn others_are_served_while_many_named_topics_are_looked_up() {
             let request = request.with_allow_auto_topic_creation(false);
             let request = request.with_include_cluster_authorized_operations(with_operations);
             let context = context(ApiKey::Metadata, version);
-            let found = metadata::handle(handlers.shard(), &handlers.missing_topics, &context, request);
+            let found = metadata::handle(handlers.shard(), &handlers.apis.missing_topics, &context, request);
             let (frame, pauses) = count_pauses(found).await;
             let frame = frame.expect("a response");
             assert!(pauses > 0 && frame.parts.len() > 1, "{pauses} pauses in version {version}");
@@ -304,7 +304,7 @@ fn others_are_served_while_many_partitions_are_fetched() {
         let memory = RequestMemory::new(1 << 20).reserve_small(0);
         let fetching = || {
             let request = fetch(0, here.iter().map(|index| wanted(*index, 0)).collect());
-            count_pauses(Box::pin(handlers.fetch.handle(&context, request, &memory, &timeline)))
+            count_pauses(Box::pin(handlers.dispatcher.fetch.handle(&context, request, &memory, &timeline)))
         };
         // This loads them.
         assert!(fetching().await.0.is_ok());
@@ -333,7 +333,7 @@ fn fetches_leave_room_for_other_calls_to_a_core() {
         let memory = RequestMemory::new(1 << 20).reserve_small(0);
         let begin = |_| {
             let request = fetch(0, vec![wanted(index, 0)]);
-            Box::pin(handlers.fetch.handle(&context, request, &memory, &timeline))
+            Box::pin(handlers.dispatcher.fetch.handle(&context, request, &memory, &timeline))
         };
         let mut fetches: Vec<_> = (0..CALL_CREDITS).map(begin).collect();
         // The first poll sends the reads.
@@ -361,7 +361,7 @@ fn fetches_that_wait_for_their_turn_hold_up_no_move_and_no_other_fetch() {
         let memory = RequestMemory::new(1 << 20).reserve_small(0);
         let begin = |index| {
             let request = fetch(0, vec![wanted(index, 0)]);
-            Box::pin(handlers.fetch.handle(&context, request, &memory, &timeline))
+            Box::pin(handlers.dispatcher.fetch.handle(&context, request, &memory, &timeline))
         };
         let mut fetches: Vec<_> = (0..CALL_CREDITS).map(|_| begin(moving)).collect();
         assert!(fetches.iter_mut().all(|fetch| fetch.now_or_never().is_none()));
@@ -386,7 +386,7 @@ fn others_are_served_while_many_groups_are_listed_and_asked_for_their_offsets() 
         node.create("t", 1, &[]).await;
         let (mut client, here) = (ready(&node).await, ShardId(0));
         let handlers = Rc::clone(&node.handlers.borrow()[0]);
-        let is_here = |id: &String| handlers.groups.find(id).is_ok_and(|(_, shard)| shard == here);
+        let is_here = |id: &String| handlers.apis.groups.find(id).is_ok_and(|(_, shard)| shard == here);
         let ids: Vec<String> = (0..).map(|n| format!("g{n}")).filter(is_here).take(TOPICS).collect();
         for id in &ids {
             assert_eq!(commit_codes(&mut client, 8, &commit(id, &[("t", 0, 1, "")])).await, [0]);
@@ -396,7 +396,7 @@ fn others_are_served_while_many_groups_are_listed_and_asked_for_their_offsets() 
         listing.session.borrow_mut().core = Some(here);
         let mut pauses = 0;
         for _ in 0..10 {
-            let list = list_groups::handle(&handlers.groups, &listing, ListGroupsRequest::default());
+            let list = list_groups::handle(&handlers.apis.groups, &listing, ListGroupsRequest::default());
             let (listed, paused) = count_pauses(list).await;
             assert!(listed.len() > 3 * TOPICS, "{} bytes", listed.len());
             pauses += paused;
@@ -407,7 +407,8 @@ fn others_are_served_while_many_groups_are_listed_and_asked_for_their_offsets() 
         let groups = ids.iter().map(|id| group(id).with_member_epoch(-1)).collect();
         let (image, request) = (node.image(), OffsetFetchRequest::default().with_groups(groups));
         let fetching = context(ApiKey::OffsetFetch, 9);
-        let (fetched, pauses) = count_pauses(offset_fetch::handle(&handlers.groups, &fetching, &image, request)).await;
+        let (fetched, pauses) =
+            count_pauses(offset_fetch::handle(&handlers.apis.groups, &fetching, &image, request)).await;
         assert!(fetched.groups.iter().all(|group| group.topics.len() == 1) && fetched.groups.len() == TOPICS);
         assert!(pauses > 0);
     });
@@ -425,7 +426,8 @@ fn others_are_served_while_transactional_ids_are_listed() {
         let mut pauses = 0;
         for _ in 0..10 {
             let request = ListTransactionsRequest::default().with_duration_filter(-1);
-            let (_, paused) = count_pauses(list_transactions::handle(&handlers.transactions, &listing, request)).await;
+            let (_, paused) =
+                count_pauses(list_transactions::handle(&handlers.apis.transactions, &listing, request)).await;
             pauses += paused;
         }
         assert!(pauses > 0);

@@ -7,13 +7,13 @@ use super::replicas::{
     LONG_MS, NODES, SMALL_PARTS, cut_off, elect_second, ends_of, partition_on, partitions, start, start_and_cut_off,
     start_with, to_all, to_first, write,
 };
-use crate::controller::CONTROLLER_SHARD;
-use crate::cores::messages::{PartitionReply, PartitionRequest};
-use crate::cores::partition_requests::{scatter, stopping};
 use coreline_cluster::controller::{Command, MetadataRecord, PartitionImage, Registration};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, Offset, PartitionId, PartitionIndex};
 use coreline_formats::protocol::codec::text;
+use coreline_node::controller_handle::CONTROLLER_SHARD;
+use coreline_node::cores::messages::{PartitionReply, PartitionRequest};
+use coreline_node::cores::partition_requests::{scatter, stopping};
 use coreline_shards::mesh::CALL_CREDITS;
 use futures_util::future::{Either, join, join_all, select};
 use kafka_protocol::messages::DeleteRecordsRequest;

@@ -4,8 +4,6 @@
 use super::harness::*;
 use super::producing::{produce, topic_data};
 use super::replicas::{NODES, partitions, start_with_group, to_first, write};
-use crate::cores::resolve::led_partition;
-use crate::metrics::FeatureReport;
 use bytes::Bytes;
 use coreline_cluster::controller::MetadataRecord;
 use coreline_cluster::controller::features::{METADATA_VERSION, RELEASE_4_4, SHARE_VERSION};
@@ -17,6 +15,8 @@ use coreline_formats::protocol::share::{AcknowledgeType, Acknowledgement, FetchL
 use coreline_io::objects::{Condition, ObjectStore, Response, Version};
 use coreline_io::sim::{ObjectFaults, SimObjects};
 use coreline_jobs::Stuck;
+use coreline_node::cores::resolve::led_partition;
+use coreline_node::metrics::FeatureReport;
 use coreline_share_groups::metrics::ShareReport;
 use futures_util::future::join_all;
 use kafka_protocol::messages as m;

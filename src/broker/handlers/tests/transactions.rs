@@ -4,13 +4,13 @@
 use super::groups::{fetch_one, with_waiting_member};
 use super::harness::*;
 use super::producing::{produce, topic_data};
-use crate::coordinator::transactions::state_topic::STATE_TOPIC;
 use bytes::Bytes;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use coreline_formats::log::batch::BatchBuilder;
 use coreline_formats::protocol::codec::text;
 use coreline_io::sim::DiskOp;
+use coreline_node::coordinator::transactions::state_topic::STATE_TOPIC;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};

@@ -28,9 +28,9 @@ fn new_producers_get_ids() {
         let blocks = |count: i64| node.image().next_producer_id == count * PRODUCER_ID_BLOCK;
         assert!(blocks(0));
         let shards = node.handlers.borrow().clone();
-        shards
-            .iter()
-            .for_each(|handlers| handlers.begin_serving(&crate::net::request_memory::RequestMemory::new(1 << 20)));
+        shards.iter().for_each(|handlers| {
+            handlers.begin_serving(&coreline_node::net::request_memory::RequestMemory::new(1 << 20))
+        });
         node.until(|| blocks(SHARDS as i64)).await;
 
         let mut given = BTreeSet::new();

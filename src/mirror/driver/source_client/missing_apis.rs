@@ -2,7 +2,6 @@
 //! that has last sent metadata.
 
 use super::Source;
-use crate::host::MirrorHost;
 use coreline_cluster::controller::mirrors::Extras;
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::source_versions::MissingApi;
@@ -41,7 +40,7 @@ pub(super) fn too_old(missing: &MissingApi) -> String {
     format!("{missing}; a source needs at least the protocol of Kafka 1.0")
 }
 
-impl<H: MirrorHost> Source<H> {
+impl Source {
     pub(in crate::driver) fn lacks(&self, api: ApiKey) -> Option<MissingApi> {
         self.versions.borrow().choose(api as i16).err()
     }

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use coreline_formats::log::batch::{check_crc, parse_header};
-use coreline_rest::page::{FetchedBatches, Layout, Page, Size, Undecoded};
-use coreline_rest::produce_batching_and_retries::Delivery;
-use coreline_rest::splitter::Splitter;
-use coreline_rest::{Entry, Format, compact, event_id, v2, v3};
+use coreline_rest_messages::page::{FetchedBatches, Layout, Page, Size, Undecoded};
+use coreline_rest_messages::produce_batching_and_retries::Delivery;
+use coreline_rest_messages::splitter::Splitter;
+use coreline_rest_messages::{Entry, Format, compact, event_id, v2, v3};
 
 /// Reads the input as every kind of produce request, and as the id of an event.
 ///

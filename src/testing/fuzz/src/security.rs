@@ -1,10 +1,10 @@
 //! Targets and seeds for what strangers send before they have proved who they are, and for texts and files about security.
 
-use coreline_broker::security::tls::fuzz_client_hello;
 use coreline_cluster::controller::MetadataRecord;
 use coreline_cluster::controller::commands::{QuotaAlteration, ScramAlteration, SecurityCommand};
 use coreline_cluster::controller::security::SecurityChange;
 use coreline_config::policy;
+use coreline_node::security::tls::fuzz_client_hello;
 use coreline_security::acl_binding::{Acl, AclFilter, Operation, PatternFilter, PatternKind, Permission, ResourceKind};
 use coreline_security::certificate_authority::Authority;
 use coreline_security::delegation_token::DelegationToken;
@@ -92,7 +92,7 @@ fn signed_part(token: &str) -> &str {
 pub(crate) fn access_tokens(data: &[u8]) {
     let _ = KeySet::parse(data);
     let _ = read_answer(200, data);
-    coreline_admin::fuzz_single_sign_on(data);
+    coreline_web::fuzz_single_sign_on(data);
     let Ok(token) = std::str::from_utf8(data) else { return };
     let _ = expiry_ms(token);
     let [user_claim, scope_claim] = ["sub", "scope"].map(str::to_owned);

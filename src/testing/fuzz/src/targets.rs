@@ -5,7 +5,6 @@
 
 use crate::{audit, registry, rest, schemas, security, seeds};
 use bytes::{Bytes, BytesMut};
-use coreline_broker::security::tls::{fuzz_tls_records, fuzz_tls_server};
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::meta_properties::MetaProperties;
 use coreline_cluster::controller::node_messages::{self as messages, NodeRequest, NodeResponse};
@@ -36,6 +35,7 @@ use coreline_formats::log::log_config::LogConfig;
 use coreline_formats::log::producer_state::{ExpiryStep, ProducerStates};
 use coreline_formats::log::stepped_scan::ScanBuffers;
 use coreline_formats::log::{partition_metadata, segment, txn_index, txn_marker};
+use coreline_node::security::tls::{fuzz_tls_records, fuzz_tls_server};
 use coreline_security::fuzz::{fuzz_login_as_client, fuzz_login_as_server, seeds_of_clients, seeds_of_servers};
 use std::collections::{BTreeMap, HashMap};
 use std::ops::ControlFlow;

@@ -96,7 +96,9 @@ fn a_follower_that_shuts_down_after_the_controller_has_all_that_is_acknowledged(
     // With the longer `replica.fetch.wait.max.ms`, the follower exits before its last fetch would end.
     for wait_ms in [500, 2000] {
         let mut plan = ClusterPlan::of_three_with_a_controller(&SimRng::new(1));
-        plan.replication.as_mut().expect("3 replicas").wait_ms = wait_ms;
+        let replication = plan.replication.as_mut().expect("3 replicas");
+        replication.wait_ms = wait_ms;
+        replication.lag_ms = replication.lag_ms.max(wait_ms);
         with_cluster_of(Scenario { cluster: Some(plan), ..scenario() }, &[], async |cluster| {
             cluster.write(2).await;
             let [leader, next, last] = Order::try_from(cluster.all_in_sync().await.replicas).expect("three replicas");

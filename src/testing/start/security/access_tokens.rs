@@ -77,7 +77,7 @@ fn with_token(dir: &Path, name: &str, token: &str) -> Client {
     by_token(dir, name, &format!("file:{}", file.display()))
 }
 
-/// Watches `BearerTokens` (`admin/login/bearer.rs`).
+/// Watches `BearerTokens` (`web/login/bearer.rs`).
 #[test]
 fn http_clients_authenticate_with_the_same_tokens() {
     let (dir, issuer) = (directory(), Issuer("first"));
@@ -103,7 +103,7 @@ fn http_clients_authenticate_with_the_same_tokens() {
 }
 
 /// Watches `SignedRules::check` (`security/oauth/claims.rs`), whose answer `Gate::step` needs, and `IssuerKeys`
-/// (`broker/security/issuer_keys.rs`).
+/// (`node/security/issuer_keys.rs`).
 #[test]
 fn a_token_is_good_for_whom_the_provider_says() {
     let dir = directory();
@@ -177,7 +177,7 @@ fn answer(socket: &TcpStream, answers: &Mutex<Option<[String; 2]>>) -> io::Resul
     socket.write_all(format!("HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n{text}", text.len()).as_bytes())
 }
 
-/// Watches `Keeper` (`broker/security/issuer_keys.rs`) and `AccessTokens` (`broker/security/access_tokens.rs`).
+/// Watches `Keeper` (`node/security/issuer_keys.rs`) and `AccessTokens` (`node/security/access_tokens.rs`).
 #[test]
 fn a_node_waits_for_its_identity_provider() {
     let dir = directory();
@@ -239,7 +239,7 @@ fn keys_and_tokens_come_through_a_proxy() {
     node.stop();
 }
 
-/// Watches `ServerSecurity::load` (`broker/security/mod.rs`): a node that lets nobody in should say so at once.
+/// Watches `ServerSecurity::load` (`node/security/mod.rs`): a node that lets nobody in should say so at once.
 #[test]
 fn a_node_does_not_start_without_its_file_of_keys() {
     let dir = directory();

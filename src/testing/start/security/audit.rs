@@ -9,8 +9,8 @@ use coreline_formats::error_code::ErrorCode;
 use serde_json::Value;
 use std::os::unix::process::CommandExt;
 
-/// Watches the call of `audit::log_refused` in `Connection::serve_request` (`broker/net/connection.rs`), and
-/// `Change::log` (`broker/controller/change_log.rs`).
+/// Watches the call of `audit::log_refused` in `Connection::serve_request` (`node/net/connection.rs`), and
+/// `Change::log` (`node/controller_handle/change_log.rs`).
 #[test]
 fn refusals_and_changes_of_rights_are_logged_with_the_user() {
     let dir = directory();
@@ -55,7 +55,7 @@ fn refusals_and_changes_of_rights_are_logged_with_the_user() {
     node.stop();
 }
 
-/// Watches `User::log_refused` (`src/admin/login.rs`), which the pages and the schema registry call.
+/// Watches `User::log_refused` (`src/web/login.rs`), which the pages and the schema registry call.
 #[test]
 fn what_the_console_and_the_registry_refuse_is_logged() {
     let dir = directory();

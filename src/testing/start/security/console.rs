@@ -1,5 +1,5 @@
 //! The console asks for the passwords of the broker's users, and shows each of them what that one may see:
-//! `src/admin/login.rs` and `src/admin/site.rs`.
+//! `src/web/login.rs` and `src/web/site.rs`.
 
 use super::{Client, password, start, with_users};
 use crate::console_groups::post;

@@ -1,4 +1,4 @@
-//! The guards of the console's actions, and their equivalent commands: `src/admin/console/actions`. The browser test performs
+//! The guards of the console's actions, and their equivalent commands: `src/web/console/actions`. The browser test performs
 //! each action.
 
 use super::console::authorization;

@@ -11,8 +11,8 @@ use kafka_protocol::messages::{
 
 const FAILED: i16 = ErrorCode::SaslAuthenticationFailed.code();
 
-/// Watches `Gate::turn` (`broker/security/sasl_gate.rs`): without it, the handler of each request would answer. After a login
-/// that has failed, `Connection::log_in` (`broker/net/connection.rs`) must end the connection, too.
+/// Watches `Gate::turn` (`node/security/sasl_gate.rs`): without it, the handler of each request would answer. After a login
+/// that has failed, `Connection::log_in` (`node/net/connection.rs`) must end the connection, too.
 #[test]
 fn no_api_is_answered_without_a_login() {
     let dir = directory();
@@ -45,7 +45,7 @@ fn no_api_is_answered_without_a_login() {
 }
 
 /// Watches `Login::token` (`security/server_login.rs`), after whose error nothing is expected, and the end of the connection
-/// in `Connection::log_in` (`broker/net/connection.rs`).
+/// in `Connection::log_in` (`node/net/connection.rs`).
 #[test]
 fn a_failed_login_is_the_last_answer() {
     let dir = directory();
@@ -81,7 +81,7 @@ fn a_failed_login_is_the_last_answer() {
     node.stop();
 }
 
-/// Watches `FrameReader::limit` (`broker/net/frames.rs`), which `serve_requests` calls with the gate's
+/// Watches `FrameReader::limit` (`node/net/frames.rs`), which `serve_requests` calls with the gate's
 /// `request_bytes_max`.
 #[test]
 fn a_client_must_log_in_before_it_sends_much() {
@@ -106,7 +106,7 @@ fn topic(name: &str) -> kafka_protocol::messages::create_topics_request::Creatab
     new_topic(name).topics.remove(0)
 }
 
-/// Watches `Gate::is_over` (`broker/security/sasl_gate.rs`): without it, a session would never end.
+/// Watches `Gate::is_over` (`node/security/sasl_gate.rs`): without it, a session would never end.
 #[test]
 fn a_session_ends_unless_the_client_logs_in_again() {
     let dir = directory();

@@ -13,7 +13,7 @@ fn open_files() -> u64 {
     limit.maximum.unwrap_or(u64::MAX)
 }
 
-/// Watches `STRANGERS_ONE_IN` (`broker/net/max_connections.rs`) and `Server::close_strangers` (`broker/net/listener.rs`):
+/// Watches `STRANGERS_ONE_IN` (`node/net/max_connections.rs`) and `Server::close_strangers` (`node/net/listener.rs`):
 /// without the first they would take all connections, without the second they would keep theirs. The test takes as long
 /// as they may.
 #[test]

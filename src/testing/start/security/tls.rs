@@ -20,7 +20,7 @@ fn all_topics() -> MetadataRequest {
 }
 
 /// Watches the verifier of clients in `certificates::server_config` (`security/tls_config.rs`), and the principal
-/// that `ServerSecurity::accept` (`broker/security/mod.rs`) makes of a certificate.
+/// that `ServerSecurity::accept` (`node/security/mod.rs`) makes of a certificate.
 #[test]
 fn a_certificate_must_be_there_valid_and_trusted() {
     let dir = directory();
@@ -92,7 +92,7 @@ fn a_listener_with_tls_answers_only_tls() {
     node.stop();
 }
 
-/// Watches `CertificateFiles::current` (`broker/security/tls/certificate_files.rs`), which looks at the files again,
+/// Watches `CertificateFiles::current` (`node/security/tls/certificate_files.rs`), which looks at the files again,
 /// and that connections keep what they have agreed on.
 #[test]
 fn a_renewed_certificate_closes_no_connection() {
@@ -124,7 +124,7 @@ fn a_renewed_certificate_closes_no_connection() {
     node.stop();
 }
 
-/// Watches the warning in `read_files` (`broker/security/tls/certificate_files.rs`).
+/// Watches the warning in `read_files` (`node/security/tls/certificate_files.rs`).
 #[test]
 fn a_key_that_every_user_may_read_is_named() {
     let dir = directory();

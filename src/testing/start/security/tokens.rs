@@ -42,7 +42,7 @@ fn show(admin: &mut Wire, user: &str, topic: &str) {
     assert_eq!(made.results[0].error_code, 0, "{made:?}");
 }
 
-/// Watches `Users::token` (`broker/security/sasl_gate.rs`), which finds the token, its owner and its end, and the
+/// Watches `Users::token` (`node/security/sasl_gate.rs`), which finds the token, its owner and its end, and the
 /// questions of `handlers/{create,expire}_delegation_token.rs`.
 #[test]
 fn a_token_is_for_its_owner_until_it_ends() {

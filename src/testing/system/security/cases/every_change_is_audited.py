@@ -174,7 +174,7 @@ with Cluster("coreline.audit.enable=true", "coreline.journal.preallocate=off", "
         requests.post(f"{url}/console/actions/delete-topic", data={"topic": "a", "confirm": "a", "step": "apply"}, auth=ADMIN).raise_for_status()
 
     step("DeleteTopics", "topic deleted", "a", console)
-    as_node = {str(file.relative_to(SOURCE / "admin")) for file in (SOURCE / "admin").rglob("*.rs") if "Asker::Node" in file.read_text()}
+    as_node = {str(file.relative_to(SOURCE / "web")) for file in (SOURCE / "web").rglob("*.rs") if "Asker::Node" in file.read_text()}
     wrong += [f"{file} acts in the name of the node" for file in as_node - AS_NODE]
     page = requests.get(f"{url}/console/audit?resource=billing", auth=ADMIN).text
     wrong += ["the console does not find the deletion"] * ("group deleted" not in page or "topic created" in page)

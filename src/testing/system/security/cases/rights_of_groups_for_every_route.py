@@ -119,7 +119,7 @@ with secured() as cluster:
         questions[line] = partial(ask, method=method, path=path, json=None if method in ("GET", "DELETE") else body)
     for page in re.split(r",\s+", PAGES):
         questions[f"console/{page}"] = partial(ask, method="GET", path=f"/console/{page}".replace("N", NAME).rstrip("/"))
-    sources = "".join(path.read_text() for path in (SOURCE / "admin/console").rglob("*.rs"))
+    sources = "".join(path.read_text() for path in (SOURCE / "web/console").rglob("*.rs"))
     for action in re.findall(r'= Action \{\s+name: "([a-z-]+)"', sources):
         path = f"/console/actions/{action}?topic={NAME}&group={NAME}&subject={NAME}-value"
         questions[f"action {action}"] = partial(ask, method="GET", path=path)

@@ -1,0 +1,592 @@
+//! Produce: sends records to the shards that own their partitions, in order, and responds when the acknowledgement is due.
+//!
+//! All records of a request are queued before the next request of the connection is read. So the batches of one connection
+//! are in the log in the order in which they were sent, while their responses wait for group commits together. Only the
+//! first batch of a transaction waits before that, for its coordinator.
+
+mod batch_memory;
+mod out_of_order_sequence;
+mod producer_weight;
+mod schema_writes;
+mod small_map;
+mod transactions;
+
+use crate::Shard;
+use crate::coordinator::transactions::Transactions;
+use crate::cores::messages::{
+    AppendReply, AppendRequest, BrokerMesh, PartitionReply, PartitionRequest, Reply, Request,
+};
+use crate::cores::partition_gate::GatePermit;
+use crate::cores::partition_requests::append;
+use crate::cores::remote_appends::RemoteAppends;
+use crate::cores::resolve::{Resolved, led_partition};
+use crate::net::request_memory::Reservation;
+use crate::net::{Close, Handled, RequestContext, TimedResponse};
+use crate::requests::current_leaders::tell_producer;
+use batch_memory::separate_batches;
+use bytes::BytesMut;
+use coreline_audit::Actor;
+use coreline_cluster::controller::mirrors::{TopicState, read_only_message};
+use coreline_cluster::controller::{ClusterImage, TopicImage};
+use coreline_cluster::settings::is_restoring;
+use coreline_config::ListenerId;
+use coreline_formats::error_code::ErrorCode;
+use coreline_formats::ids::PartitionId;
+use coreline_formats::log::schema_ids::is_registry_topic;
+use coreline_formats::protocol::produce::{self, PartitionOutcome, ProduceRequest, ProduceTopic, TopicOutcome};
+use coreline_formats::protocol::{self, ApiKey, ResponseFrame};
+use coreline_io::Monotonic;
+use coreline_monitoring::latency::{Flush, Stage, Timeline};
+use coreline_security::acl_binding::Operation;
+use coreline_security::time_quota::TimeQuota;
+use coreline_security::{Resource, Rights};
+use coreline_shards::{CallPermit, PostPermit, ShardId};
+use coreline_store::{Acks, AppendError, Appended, CommitTimes, UntilCommitted, VerificationGuard};
+use futures_util::future::LocalBoxFuture;
+use out_of_order_sequence::GapCheck;
+use producer_weight::Weight;
+use schema_writes::{SchemaBatches, record_after};
+use small_map::SmallMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// The only client id that may write to internal topics, as in Kafka.
+const ADMIN_CLIENT_ID: &str = "__admin_client";
+/// `acks=all`.
+const ACKS_ALL: i16 = -1;
+/// The position of a batch's length field. The length counts the bytes after the first [`BATCH_OVERHEAD`].
+const BATCH_LENGTH_AT: usize = 8;
+const BATCH_OVERHEAD: usize = 12;
+/// The smallest length of a batch of any magic.
+const BATCH_LENGTH_MIN: usize = 14;
+const MAGIC_AT: usize = 16;
+const ATTRIBUTES_AT: usize = 21;
+/// The low byte of the attributes.
+const CODEC_AT: usize = 22;
+/// The attribute of a batch that is part of a transaction.
+const TRANSACTIONAL: u16 = 0x10;
+/// The first version whose clients may send zstd (KIP-110).
+const ZSTD_SINCE: i16 = 7;
+
+/// Why the records of a partition are refused before they reach the log.
+pub(crate) type Refusal = (ErrorCode, Option<String>);
+
+/// When a producer gets its answer, by its request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct AckRule {
+    /// `acks`: 0, 1 or -1 (all).
+    pub(crate) acks: i16,
+    /// How long the other replicas may take.
+    pub(crate) timeout: Duration,
+    /// The producer is a light client.
+    pub(crate) is_light: bool,
+}
+
+impl AckRule {
+    /// Returns the request that appends batches to a target.
+    pub(crate) fn request(self, target: Target, now_ms: i64, batches: Batches) -> AppendRequest {
+        // With acks=0 there is no response, but the memory of the records must count until the disk has them.
+        let acks = if self.acks == ACKS_ALL { Acks::All } else { Acks::Local };
+        AppendRequest { acks, now_ms, batches, within: target.waits.then_some(self.timeout), is_light: self.is_light }
+    }
+}
+
+/// Where batches go together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Target {
+    /// The shard that owns the partitions.
+    pub(crate) shard: ShardId,
+    /// The answer waits for other replicas of the partitions. Batches without replicas are not kept waiting with them.
+    pub(crate) waits: bool,
+}
+
+/// Batches for partitions. The first batch of a transaction has a guard.
+pub(crate) type Batches = Vec<(PartitionId, BytesMut, Option<VerificationGuard>)>;
+
+/// The records of a request by their target.
+#[derive(Default)]
+pub(crate) struct RoutedBatches {
+    pub(crate) by_target: SmallMap<Target, TargetBatches>,
+    /// The memory of the batches that wait for other replicas. It is free again once they are committed on this broker.
+    memory: Option<Rc<Reservation>>,
+    /// What a client writes to the topics of the schema registry.
+    schemas: SchemaBatches,
+}
+
+/// The records for one target. Both lists have the same order and length.
+#[derive(Default)]
+pub(crate) struct TargetBatches {
+    /// The positions of the outcomes in the response: topic and partition.
+    pub(crate) places: Vec<(usize, usize)>,
+    pub(crate) batches: Batches,
+}
+
+impl RoutedBatches {
+    /// Takes the memory of the batches that wait for other replicas out of that of the request, which stays reserved
+    /// until the answer is ready: a silent replica must not keep other clients waiting.
+    fn take_memory(&mut self, of_request: &mut Reservation) {
+        let waiting = self.by_target.iter().filter(|(target, _)| target.waits).flat_map(|(_, of)| &of.batches);
+        let bytes: usize = waiting.map(|(_, batch, _)| batch.len()).sum();
+        self.memory = (bytes > 0).then(|| Rc::new(of_request.split_off(bytes)));
+    }
+
+    /// Returns what the log drops once it has committed the batches for a target.
+    pub(crate) fn until_committed(&self, target: Target) -> Option<UntilCommitted> {
+        let memory = self.memory.clone().filter(|_| target.waits)?;
+        Some(memory)
+    }
+
+    /// Looks up the shards in a newer image. A partition that is not in the image stays with its old shard, which refuses it.
+    fn reroute(self, node: &Shard, image: &ClusterImage) -> Self {
+        let mut routed = Self::default();
+        for (before, TargetBatches { places, batches }) in self.by_target {
+            for (place, batch) in places.into_iter().zip(batches) {
+                let topic = image.topic_by_id(batch.0.topic);
+                let partition = topic.and_then(|topic| topic.partition(batch.0.index.0));
+                let shard = partition.map_or(before.shard, |partition| node.core_of(partition));
+                let target = routed.by_target.get_or_default(Target { shard, ..before });
+                target.places.push(place);
+                target.batches.push(batch);
+            }
+        }
+        routed
+    }
+}
+
+/// The outcome of the appends to one target, and when it arrived if it came from another shard. `None` if the node
+/// stops.
+pub(crate) type TargetOutcome = Option<(AppendReply, Option<Monotonic>)>;
+
+/// The places of a target's batches in the response, and the future of their outcome.
+pub(crate) type PendingAppend = (Vec<(usize, usize)>, LocalBoxFuture<'static, TargetOutcome>);
+
+/// Room for a message to another shard.
+enum Permit {
+    Call(CallPermit<BrokerMesh>),
+    Event(PostPermit<BrokerMesh>),
+}
+
+/// Handles the Produce requests of one shard.
+#[derive(Debug)]
+pub struct ProduceHandler {
+    pub(crate) shard: Rc<Shard>,
+    pub(crate) transactions: Rc<Transactions>,
+    /// The appends on other shards that wait for other replicas.
+    pub(crate) remote_appends: RemoteAppends,
+}
+
+impl ProduceHandler {
+    pub(crate) fn new(shard: Rc<Shard>, transactions: Rc<Transactions>) -> Self {
+        Self { shard, transactions, remote_appends: RemoteAppends::default() }
+    }
+
+    pub(crate) async fn handle(
+        &self,
+        context: RequestContext,
+        body: BytesMut,
+        memory: &mut Reservation,
+    ) -> Result<Handled, Close> {
+        let listener = context.listener();
+        let RequestContext { request, session, mut timeline, rights, .. } = context;
+        let (request_bytes, copied) = (body.len(), &self.shard.meters.batch_copied_bytes);
+        let mut produce = produce::parse(&request, body).map_err(Close::because)?;
+        copied.set(copied.get() + separate_batches(&mut produce, request_bytes) as u64);
+        let transactional_id = produce.transactional_id.take();
+        let (acks, timeout_ms) = (produce.acks, u64::try_from(produce.timeout_ms).unwrap_or(0));
+        let weight = Weight::of(&self.shard, &mut session.borrow_mut(), &request, request_bytes);
+        let rule = AckRule { acks, timeout: Duration::from_millis(timeout_ms), is_light: weight.is_light() };
+        let checks = Checks {
+            version: request.header.api_version,
+            acks,
+            transaction: check_transaction(&rights, transactional_id.as_deref(), &produce),
+            admin: request.header.client_id.as_deref() == Some(ADMIN_CLIENT_ID),
+            is_of_node: session.borrow().is_of_node,
+        };
+        let note_write =
+            |topic: &TopicImage| session.borrow_mut().note_access(self.shard.audit.as_ref(), &request, topic, true);
+        // Without a clone of the image: all shards would write to its counter with each request.
+        let route = |image: &ClusterImage| (self.route(image, produce, &rights, checks, note_write), image.index);
+        let ((mut outcomes, mut routed), index) = self.shard.controller.look(route);
+        let schemas = (!routed.schemas.is_empty())
+            .then(|| Box::new((Actor::from(session.borrow().client(&request)), std::mem::take(&mut routed.schemas))));
+        // Held until all shards have their batches.
+        let (mut routed, _permit) = self.enter_gate(routed).await;
+        routed.take_memory(memory);
+        for (target, batches) in routed.by_target.iter() {
+            session.borrow_mut().touched.add(target.shard, batches.places.len());
+        }
+        let gaps = GapCheck { led_by: routed.by_target.keys().any(|target| target.waits).then_some(index) };
+        let appends = match transactional_id {
+            Some(id) => {
+                timeline.mark_now(Stage::Parse, || self.shard.runtime.now().nanos);
+                let version_and_rule = (request.header.api_version, rule);
+                // In a box: otherwise the future of each request would have space for it.
+                Box::pin(self.append_in_transaction(&id, version_and_rule, routed, &mut outcomes, &mut timeline)).await
+            }
+            None => self.append(rule, routed, &mut timeline).await,
+        };
+        let appends = match schemas.map(|found| *found) {
+            Some((actor, batches)) => record_after(&self.shard, &actor, batches, appends),
+            None => appends,
+        };
+        let client = (Rc::clone(&self.shard), listener, gaps, weight);
+        Ok(Handled::Pending(Box::pin(respond(client, request, acks, outcomes, appends, timeline))))
+    }
+
+    /// Waits while one of the partitions moves to another shard, and looks up the shards again afterwards. The connection
+    /// reads no other request meanwhile, so its requests keep their order.
+    async fn enter_gate(&self, mut routed: RoutedBatches) -> (RoutedBatches, GatePermit) {
+        let gate = &self.shard.gate;
+        loop {
+            let ids = routed.by_target.values().flat_map(|target| target.batches.iter().map(|(id, ..)| *id));
+            let moving = { ids }.find(|id| gate.is_closed(*id));
+            let Some(moving) = moving else { return (routed, gate.enter()) };
+            gate.wait_until_open(moving).await;
+            routed = routed.reroute(&self.shard, &self.shard.image());
+        }
+    }
+
+    /// Checks each partition and looks up its shard. The outcomes of refused partitions are already set.
+    fn route(
+        &self,
+        image: &ClusterImage,
+        produce: ProduceRequest,
+        rights: &Rights,
+        checks: Checks,
+        note_write: impl Fn(&TopicImage),
+    ) -> (Vec<TopicOutcome>, RoutedBatches) {
+        let mut routed = RoutedBatches::default();
+        let mut outcomes = Vec::with_capacity(produce.topics.len());
+        for (t, topic) in produce.topics.into_iter().enumerate() {
+            let ProduceTopic { name, id, partitions } = topic;
+            // Version 13 has only topic ids, earlier versions only names.
+            let (found, missing) = if name.is_empty() && !id.0.is_nil() {
+                (image.visible_topic_by_id(id), ErrorCode::UnknownTopicId)
+            } else if name.is_empty() {
+                (None, ErrorCode::UnknownTopicId)
+            } else {
+                (image.topic(&name), ErrorCode::UnknownTopicOrPartition)
+            };
+            let found = match found.map_or(&*name, |topic| &*topic.name) {
+                "" => Err(missing),
+                name => rights.check(Operation::Write, Resource::Topic(name)).and_then(|()| found.ok_or(missing)),
+            };
+            let has_schemas = !checks.is_of_node && found.is_ok_and(|topic| is_registry_topic(&topic.name));
+            let mut is_written = false;
+            let mut outcome = TopicOutcome { name, id, partitions: Vec::with_capacity(partitions.len()) };
+            for (p, partition) in partitions.into_iter().enumerate() {
+                let known = found.and_then(|topic| match topic.partition(partition.index) {
+                    Some(_) => Ok(topic),
+                    None => Err(ErrorCode::UnknownTopicOrPartition),
+                });
+                let checked = checks.transaction.clone().and_then(|()| {
+                    let topic = known.map_err(|code| (code, None))?;
+                    let records = checks.check_records(partition.records)?;
+                    Ok((self.resolve(image, &checks, topic, partition.index)?, records))
+                });
+                let (error, message) = match checked {
+                    Ok(((id, target), records)) => {
+                        is_written = true;
+                        if has_schemas {
+                            routed.schemas.insert((t, p), records.to_vec());
+                        }
+                        let target = routed.by_target.get_or_default(target);
+                        target.places.push((t, p));
+                        target.batches.push((id, records, None));
+                        (ErrorCode::None, None)
+                    }
+                    Err(refusal) => refusal,
+                };
+                outcome.partitions.push(PartitionOutcome::error(partition.index, error, message));
+            }
+            if is_written && let Ok(topic) = found {
+                note_write(topic);
+            }
+            outcomes.push(outcome);
+        }
+        (outcomes, routed)
+    }
+
+    /// Returns the partition and where its batches go, if the client may write to it.
+    fn resolve(
+        &self,
+        image: &ClusterImage,
+        checks: &Checks,
+        topic: &TopicImage,
+        index: i32,
+    ) -> Result<(PartitionId, Target), Refusal> {
+        let (Resolved { id, shard }, partition) =
+            led_partition(&self.shard, topic, index).map_err(|code| (code, None))?;
+        if topic.is_audit_log() {
+            if !checks.is_of_node {
+                return Err((
+                    ErrorCode::InvalidTopicException,
+                    Some(format!("Only the cluster writes to {}.", topic.name)),
+                ));
+            }
+        } else if topic.internal && !checks.admin {
+            return Err((ErrorCode::InvalidTopicException, Some(format!("{} is an internal topic.", topic.name))));
+        }
+        if let Some(mirrored) = image.mirrors.read_only(topic.id) {
+            // The end of a promotion is moments away, so producers get an error after which they try again.
+            let is_due = mirrored.state == TopicState::Promoting;
+            let code = if is_due { ErrorCode::NotEnoughReplicas } else { ErrorCode::PolicyViolation };
+            return Err((code, Some(read_only_message(&topic.name, &mirrored.link))));
+        }
+        if is_restoring(topic) {
+            let name = &topic.name;
+            let why = format!(
+                "Topic {name} is not completely restored. Wait for `coreline restore --topic`, or run it again."
+            );
+            return Err((ErrorCode::PolicyViolation, Some(why)));
+        }
+        if checks.acks == ACKS_ALL
+            && let Some(shortfall) =
+                self.shard.write_refusals.of((&self.shard.config, image), topic, (index, partition))
+        {
+            return Err((ErrorCode::NotEnoughReplicas, Some(shortfall.to_string())));
+        }
+        Ok((id, Target { shard, waits: checks.acks == ACKS_ALL && partition.replicas.len() > 1 }))
+    }
+
+    /// Sends every shard its batches. Waits first until the mesh has room for all messages; then sends them without awaiting
+    /// in between.
+    pub(crate) async fn append(
+        &self,
+        rule: AckRule,
+        mut routed: RoutedBatches,
+        timeline: &mut Timeline,
+    ) -> Vec<PendingAppend> {
+        let runtime = &self.shard.runtime;
+        let mut now = runtime.now();
+        timeline.mark(Stage::Parse, now.nanos);
+        let mut permits = Vec::new();
+        for target in routed.by_target.keys().filter(|target| target.shard != self.shard.id) {
+            // In a box: otherwise the future of each request would have space for it.
+            permits.push(Box::pin(self.reserve(*target)).await);
+        }
+        if !permits.is_empty() {
+            now = runtime.now();
+            timeline.mark(Stage::Hop, now.nanos);
+        }
+        let (now_ms, by_target) = (runtime.wall_ms(), std::mem::take(&mut routed.by_target));
+        let mut permits = permits.into_iter();
+        let send = |(target, TargetBatches { places, batches }): (Target, TargetBatches)| -> PendingAppend {
+            let (request, until_committed) = (rule.request(target, now_ms, batches), routed.until_committed(target));
+            if target.shard == self.shard.id {
+                let appending = append(&self.shard, request, now, until_committed);
+                return (places, Box::pin(async move { Some((appending.await, None)) }));
+            }
+            (places, self.send(permits.next().expect("one for each other shard"), request, until_committed))
+        };
+        by_target.into_iter().map(send).collect()
+    }
+
+    /// Waits for room for a message. Returns `None` if the node stops.
+    async fn reserve(&self, target: Target) -> Option<Permit> {
+        let mesh = &self.shard.mesh;
+        if target.waits {
+            mesh.reserve_post(target.shard).await.ok().map(Permit::Event)
+        } else {
+            mesh.reserve(target.shard).await.ok().map(Permit::Call)
+        }
+    }
+
+    /// Sends a request to another shard now. The returned future is the outcome.
+    fn send(
+        &self,
+        permit: Option<Permit>,
+        request: AppendRequest,
+        until_committed: Option<UntilCommitted>,
+    ) -> LocalBoxFuture<'static, TargetOutcome> {
+        let clock = self.shard.runtime.clone();
+        match permit {
+            None => Box::pin(std::future::ready(None)),
+            Some(Permit::Event(permit)) => {
+                let reply = self.remote_appends.send(permit, request, until_committed);
+                Box::pin(async move { Some((reply.await?, Some(clock.now()))) })
+            }
+            Some(Permit::Call(permit)) => {
+                let request = PartitionRequest::Append(request);
+                let call = permit.call(Request::Partitions(request, TimeQuota::of_request()));
+                Box::pin(async move {
+                    match call.await {
+                        Ok(Reply::Partitions { reply: PartitionReply::Appended(reply), .. }) => {
+                            Some((reply, Some(clock.now())))
+                        }
+                        Ok(other) => unreachable!("expected the outcome of an append, got {other:?}"),
+                        Err(_) => None,
+                    }
+                })
+            }
+        }
+    }
+}
+
+/// Returns true if the batch is part of a transaction.
+pub(crate) fn is_transactional(batch: &[u8]) -> bool {
+    let attributes = batch.get(ATTRIBUTES_AT..ATTRIBUTES_AT + 2);
+    attributes.is_some_and(|bytes| u16::from_be_bytes([bytes[0], bytes[1]]) & TRANSACTIONAL != 0)
+}
+
+/// Checks that the client may write with its transactional id, if a batch is part of a transaction.
+fn check_transaction(rights: &Rights, id: Option<&str>, produce: &ProduceRequest) -> Result<(), Refusal> {
+    let mut records = produce.topics.iter().flat_map(|topic| &topic.partitions).filter_map(|p| p.records.as_ref());
+    if id.is_some() && !rights.are_limited()
+        || !records.any(|batch| batch.get(MAGIC_AT) == Some(&2) && is_transactional(batch))
+    {
+        return Ok(());
+    }
+    let Some(id) = id else {
+        let message = "A batch is part of a transaction, but the request has no transactional id.".to_owned();
+        return Err((ErrorCode::TransactionalIdAuthorizationFailed, Some(message)));
+    };
+    rights.check(Operation::Write, Resource::TransactionalId(id)).map_err(|code| (code, None))
+}
+
+/// Checks of headers, in the same order as in Kafka: a request with two faults gets the same error.
+struct Checks {
+    version: i16,
+    acks: i16,
+    /// Whether the client may write in the transaction. An error refuses all records.
+    transaction: Result<(), Refusal>,
+    /// The client may write to internal topics.
+    admin: bool,
+    /// A node writes in its own name.
+    is_of_node: bool,
+}
+
+impl Checks {
+    fn check_records(&self, records: Option<BytesMut>) -> Result<BytesMut, Refusal> {
+        let invalid = |message: &str| (ErrorCode::InvalidRecord, Some(message.to_owned()));
+        let records = records.ok_or_else(|| invalid("expected one record batch, found null"))?;
+        self.check_batch(&records).map_err(|(code, message)| (code, Some(message)))?;
+        if !matches!(self.acks, ACKS_ALL..=1) {
+            let message = format!("acks={}: expected 0, 1 or -1 (all)", self.acks);
+            return Err((ErrorCode::InvalidRequiredAcks, Some(message)));
+        }
+        Ok(records)
+    }
+
+    /// Checks that the records are exactly one batch of magic 2.
+    fn check_batch(&self, records: &[u8]) -> Result<(), (ErrorCode, String)> {
+        let found = records.len();
+        let (Some(length), Some(&magic)) = (records.get(BATCH_LENGTH_AT..BATCH_OVERHEAD), records.get(MAGIC_AT)) else {
+            return Err((ErrorCode::InvalidRecord, format!("expected one record batch, found {found} bytes")));
+        };
+        let length = i32::from_be_bytes(length.try_into().expect("four bytes"));
+        let end = usize::try_from(length).ok().filter(|n| *n >= BATCH_LENGTH_MIN).map(|n| n + BATCH_OVERHEAD);
+        let Some(end) = end else {
+            return Err((
+                ErrorCode::CorruptMessage,
+                format!("batch length {length}: expected {BATCH_LENGTH_MIN} or more"),
+            ));
+        };
+        if magic > 2 {
+            let message = format!("batch has magic {}, expected 2", magic as i8);
+            return Err((ErrorCode::CorruptMessage, message));
+        }
+        if magic == 2 && end <= found && self.version < ZSTD_SINCE && is_zstd(records) {
+            let message = format!("zstd needs Produce version {ZSTD_SINCE} or newer, this is version {}", self.version);
+            return Err((ErrorCode::UnsupportedCompressionType, message));
+        }
+        if end != found {
+            let message = format!("expected exactly one record batch of {end} bytes, found {found} bytes");
+            return Err((ErrorCode::InvalidRecord, message));
+        }
+        if magic < 2 {
+            return Err((ErrorCode::InvalidRecord, format!("batch has magic {magic}, expected 2")));
+        }
+        Ok(())
+    }
+}
+
+fn is_zstd(batch: &[u8]) -> bool {
+    batch.get(CODEC_AT).is_some_and(|attributes| attributes & 0x07 == 4)
+}
+
+/// Waits for all appends and builds the response.
+async fn respond(
+    (shard, listener, gaps, weight): (Rc<Shard>, ListenerId, GapCheck, Weight),
+    request: protocol::Request,
+    acks: i16,
+    mut outcomes: Vec<TopicOutcome>,
+    appends: Vec<PendingAppend>,
+    timeline: Timeline,
+) -> Result<TimedResponse, Close> {
+    // Shards work in parallel: the timeline of the slowest counts.
+    let mut slowest = timeline;
+    for (places, reply) in appends {
+        let reply = reply.await;
+        for (i, (t, p)) in places.into_iter().enumerate() {
+            let outcome = &mut outcomes[t].partitions[p];
+            match &reply {
+                Some((reply, _)) => set_outcome(outcome, &reply.results[i]),
+                None => outcome.error = ErrorCode::NotLeaderOrFollower,
+            }
+        }
+        if let Some((reply, received)) = reply {
+            let mut of_shard = timeline;
+            mark_append(&mut of_shard, &reply, received);
+            if of_shard.ended() > slowest.ended() {
+                slowest = of_shard;
+            }
+        }
+    }
+    let timeline = slowest;
+    if errors_of(&outcomes).next().is_some() {
+        // In a box: otherwise the future of each request would have room for it.
+        Box::pin(gaps.excuse(&shard, &mut outcomes)).await;
+        errors_of(&outcomes).for_each(|code| shard.meters.count_error(ApiKey::Produce, code));
+    }
+    if acks != 0 {
+        let leaders = tell_producer(&shard, listener, request.header.api_version, &mut outcomes);
+        let mut frame = produce::encode(&request, &outcomes, &leaders);
+        weight.settle(&shard, &request, &mut frame);
+        return Ok(TimedResponse { frame, timeline });
+    }
+    // With acks=0 there is no response: closing the connection is the only way to report an error.
+    let mut failed = outcomes.iter().flat_map(|t| t.partitions.iter().map(move |p| (t, p)));
+    match failed.find(|(_, p)| p.error.is_error()) {
+        None => Ok(TimedResponse { frame: ResponseFrame::default(), timeline }),
+        Some((topic, p)) => {
+            let name = if topic.name.is_empty() { topic.id.to_string() } else { topic.name.clone() };
+            Err(Close(format!("acks=0 and {} for {name}-{}", p.error, p.index)))
+        }
+    }
+}
+
+fn errors_of(topics: &[TopicOutcome]) -> impl Iterator<Item = ErrorCode> {
+    topics.iter().flat_map(|topic| &topic.partitions).map(|outcome| outcome.error).filter(|code| code.is_error())
+}
+
+/// Adds the stages of an append to a request's timeline. `received` is when the reply arrived, if from another shard.
+fn mark_append(timeline: &mut Timeline, reply: &AppendReply, received: Option<Monotonic>) {
+    let CommitTimes { entered, began, done, group, partitions, bytes, .. } = reply.times;
+    // On this shard, the time until the append is work of the handler: it may have waited for the coordinator of a transaction.
+    timeline.mark(if received.is_some() { Stage::Hop } else { Stage::Handle }, reply.arrived.nanos);
+    timeline.mark(Stage::Intake, entered.nanos);
+    timeline.mark(Stage::Journal, began.nanos);
+    timeline.mark(Stage::Device, done.nanos);
+    if done > began {
+        let nanos = done.nanos - began.nanos;
+        timeline.waited_on(Flush { shard: reply.shard.0, group, partitions, bytes, nanos });
+    }
+    timeline.mark(Stage::Replicas, reply.times.replicated.nanos);
+    timeline.mark(Stage::Hop, received.unwrap_or_default().nanos);
+}
+
+fn set_outcome(outcome: &mut PartitionOutcome, result: &Result<Appended, AppendError>) {
+    match result {
+        Ok(appended) => {
+            outcome.base_offset = appended.base_offset.0;
+            outcome.log_append_time_ms = appended.log_append_time_ms;
+            outcome.log_start_offset = appended.log_start_offset.0;
+        }
+        Err(error) => {
+            outcome.error = error.code;
+            outcome.error_message = Some(error.message.clone());
+            outcome.record_errors = error.record_errors.iter().map(|e| (e.batch_index, e.message.clone())).collect();
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Logs and audits the changes that a client makes by writing to the topics of the schema registry.
+
+use super::PendingAppend;
+use crate::Shard;
+use crate::security::audit;
+use coreline_audit::schema_records::changes_of;
+use coreline_audit::{Actor, Status};
+use coreline_formats::error_code::ErrorCode;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// Copies of batches, by their place in the response.
+pub(super) type SchemaBatches = BTreeMap<(usize, usize), Vec<u8>>;
+
+/// Returns appends that record their batches once the outcome is known.
+pub(super) fn record_after(
+    shard: &Rc<Shard>,
+    actor: &Actor,
+    mut batches: SchemaBatches,
+    appends: Vec<PendingAppend>,
+) -> Vec<PendingAppend> {
+    let watch = |(places, outcome): PendingAppend| -> PendingAppend {
+        let own: Vec<_> =
+            places.iter().enumerate().filter_map(|(at, place)| Some((at, batches.remove(place)?))).collect();
+        let (shard, actor) = (Rc::clone(shard), actor.clone());
+        let recorded = async move {
+            let outcome = outcome.await;
+            for (at, batch) in own {
+                let status = match outcome.as_ref().map(|(reply, _)| &reply.results[at]) {
+                    Some(Ok(_)) => Status::Done,
+                    Some(Err(error)) if !may_be_appended(error.code) => continue,
+                    _ => Status::Unknown,
+                };
+                let changes = shard.off_core(move || changes_of(&batch, status)).await;
+                audit::changed(shard.audit.as_ref(), &actor, changes);
+            }
+            outcome
+        };
+        (places, Box::pin(recorded))
+    };
+    appends.into_iter().map(watch).collect()
+}
+
+const fn may_be_appended(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::RequestTimedOut | ErrorCode::NotEnoughReplicasAfterAppend | ErrorCode::NotLeaderOrFollower
+    )
+}

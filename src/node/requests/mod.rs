@@ -1,0 +1,6 @@
+//! What the handlers of all APIs share.
+
+pub mod client_view;
+pub mod codec;
+pub mod current_leaders;
+pub mod slow_decoding;
