@@ -11,8 +11,15 @@
 //! The offsets between it and the local log that no object has are [lost](crate::lost_offsets).
 //!
 //! An object does not name the incarnation that has uploaded it. Only its leader epochs tell that, as long as nothing but restores
-//! has raised them much. A recovery of the quorum does so, too, and so may a mirror. If the store has also gone back and forth
-//! between incarnations, the rebuild is refused.
+//! has raised them much. A recovery of the quorum does so, too, and so may a mirror. And only the manifest tells whose backup
+//! an incarnation was restored from:
+//!
+//! ```text
+//! incarnation 0   0..100   100..200
+//! restore 1                100..200'              from a backup of 0
+//! restore 2                           200..300    from a backup of 0, or of 1?
+//! ```
+//! The rebuild is refused if the records that it would serve depend on what the store does not tell.
 
 use crate::TierError;
 use crate::encoding::Malformed;
@@ -27,22 +34,28 @@ use coreline_formats::ids::{LEADER_EPOCHS_OF_RESTORE, LeaderEpoch, Offset};
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_formats::log::retention::LocalFacts;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
-/// The entry and the leader epochs of an object; `None` if it is incomplete or corrupt.
-pub(crate) type Summary = Option<(Entry, LeaderEpochs)>;
+/// The entry and the leader epochs of an object.
+type Upload = (Entry, LeaderEpochs);
+
+/// `None` for an object that is incomplete or corrupt.
+pub(crate) type Summary = Option<Upload>;
 
 /// After this time, a rebuild lets the other partitions of the shard upload before it continues.
 const TURN: Duration = Duration::from_secs(5);
 
+/// Returns the number of the restore that a leader epoch belongs to, unless something else has raised it by as much.
+const fn restore_by_epoch(epoch: LeaderEpoch) -> i32 {
+    epoch.0 / LEADER_EPOCHS_OF_RESTORE
+}
+
 /// Takes out the uploads of other incarnations that are not the past of a leader in epoch `me`: all after the first one of its own
 /// incarnation, and before that, those after which an earlier incarnation has uploaded.
-fn without_given_back(
-    objects: Vec<(Entry, LeaderEpochs)>,
-    me: LeaderEpoch,
-) -> (Vec<(Entry, LeaderEpochs)>, Vec<Entry>) {
-    let restore_in = |epochs: &LeaderEpochs| epochs.latest().map(|epoch| epoch.0 / LEADER_EPOCHS_OF_RESTORE);
-    let own = me.0 / LEADER_EPOCHS_OF_RESTORE;
+fn without_given_back(objects: Vec<Upload>, me: LeaderEpoch) -> (Vec<Upload>, Vec<Entry>) {
+    let restore_in = |epochs: &LeaderEpochs| epochs.latest().map(restore_by_epoch);
+    let own = restore_by_epoch(me);
     let first_own = objects.iter().position(|(_, epochs)| restore_in(epochs) == Some(own)).unwrap_or(objects.len());
     let (mut kept, mut given_back, mut earliest) = (Vec::new(), Vec::new(), own);
     for (at, (entry, epochs)) in objects.into_iter().enumerate().rev() {
@@ -56,6 +69,18 @@ fn without_given_back(
     }
     kept.reverse();
     (kept, given_back)
+}
+
+/// Returns true if a leader in epoch `me` would serve records of a restore from the number `first` on, other than its own. It
+/// serves none from where its own uploads or its local log begin.
+fn serves_other_restore(objects: &[Upload], first: u32, me: LeaderEpoch, local_start: i64) -> bool {
+    let lowest_base = |restores: Range<i32>| {
+        let is_of_them = |epoch| restores.contains(&restore_by_epoch(epoch));
+        let of_them = objects.iter().filter(|(_, epochs)| epochs.latest().is_some_and(is_of_them));
+        of_them.map(|(entry, _)| entry.name.base).fold(local_start, i64::min)
+    };
+    let own = restore_by_epoch(me);
+    lowest_base(first.cast_signed()..own) < lowest_base(own..i32::MAX)
 }
 
 impl Tiers {
@@ -98,8 +123,7 @@ impl Tiers {
         if !later.is_empty() && !has_later_restore && view.superseded.is_none() {
             return Err(TierError::NotLeader);
         }
-        let sorts = !own.is_empty() && Box::pin(self.sorts_by_epochs(led, view, from)).await?;
-        let (own, given_back) = if sorts { without_given_back(own, led.term.epoch) } else { (own, Vec::new()) };
+        let (own, given_back) = Box::pin(self.own_past(led, view, local, from, own)).await?;
         let manifest = &mut view.manifest;
         // What cannot be used is not deleted for that.
         let newest_ms = self.rt.wall_ms();
@@ -153,12 +177,21 @@ impl Tiers {
         Ok(())
     }
 
-    /// Returns true if leader epochs tell which incarnation has uploaded an object, and false if they do not, but the objects from
-    /// the sequence number `from` on all belong to the past of this one.
+    /// Divides the `objects` from the sequence number `from` on into the past of this incarnation, and the uploads of others.
     ///
     /// # Errors
-    /// [`TierError::Blocked`] if neither holds.
-    async fn sorts_by_epochs(&self, led: &Led, view: &View, from: u64) -> Result<bool, TierError> {
+    /// [`TierError::Blocked`] if the store does not tell which they are.
+    async fn own_past(
+        &self,
+        led: &Led,
+        view: &View,
+        local: &LocalFacts,
+        from: u64,
+        objects: Vec<Upload>,
+    ) -> Result<(Vec<Upload>, Vec<Entry>), TierError> {
+        if objects.is_empty() {
+            return Ok((objects, Vec::new()));
+        }
         let me = self.logs.identity().incarnation.restore;
         let last_restore = self.bucket.owner().await?.map_or(me, |(owner, _)| owner.last_restore.max(me));
         // The manifest with which each incarnation has last lost the partition.
@@ -167,22 +200,27 @@ impl Tiers {
             last.extend(self.bucket.saved_manifest(led.id, restore).await?.map(|(saved, _)| (restore, saved)));
         }
         last.extend(view.superseded.clone().map(|other| (restore_of(other.metadata_index), other)));
-        let fits = |restore: u32, epoch: LeaderEpoch| epoch.0 / LEADER_EPOCHS_OF_RESTORE <= restore.cast_signed();
-        if fits(me, led.term.epoch) && last.iter().all(|(restore, manifest)| fits(*restore, manifest.leader_epoch)) {
-            return Ok(true);
-        }
         let sequences = || last.values().map(|manifest| manifest.sequence);
         let was_never_given_back =
             me == last_restore && last.keys().all(|restore| *restore < me) && sequences().is_sorted();
         let is_after_others =
             view.version.is_some() && view.superseded.is_none() && sequences().all(|sequence| sequence < from);
-        if was_never_given_back || is_after_others {
-            return Ok(false);
+        // From the second incarnation that has had the partition on, this one may descend from a backup of an earlier one instead.
+        let may_have_uploaded = |restore: &u32| last.get(restore).is_none_or(|saved| *saved != Manifest::default());
+        let first_in_doubt = (0..me).filter(may_have_uploaded).nth(1).filter(|_| !is_after_others);
+        let fits = |restore: u32, epoch: LeaderEpoch| restore_by_epoch(epoch) <= restore.cast_signed();
+        if fits(me, led.term.epoch) && last.iter().all(|(restore, manifest)| fits(*restore, manifest.leader_epoch)) {
+            let (past, given_back) = without_given_back(objects, led.term.epoch);
+            if first_in_doubt.is_none_or(|first| !serves_other_restore(&past, first, led.term.epoch, local.start)) {
+                return Ok((past, given_back));
+            }
+        } else if is_after_others || was_never_given_back && first_in_doubt.is_none() {
+            return Ok((objects, Vec::new()));
         }
         Err(TierError::Blocked {
             cause:
-                "the manifest cannot be rebuilt: several incarnations have had the object store in turn, and a quorum \
-                    recovery or a mirror has raised the leader epochs that tell their objects apart"
+                "the manifest cannot be rebuilt: several incarnations have had the object store in turn, and nothing \
+                    else tells which of their objects belong to this one"
                     .to_owned(),
             next_step: format!(
                 "put the newest copy of {} back. Only to continue without the uploaded records, move the folder {} out of \
@@ -206,7 +244,7 @@ impl Tiers {
         Ok(summary)
     }
 
-    async fn summarise(&self, name: Name, object: &Bytes) -> Result<(Entry, LeaderEpochs), Malformed> {
+    async fn summarise(&self, name: Name, object: &Bytes) -> Result<Upload, Malformed> {
         let ((blocks, index_at), mut builder) = (split_object(name, object)?, ObjectBuilder::default());
         for (block, checksum) in blocks {
             if crc32c::crc32c(&block) != checksum {

@@ -95,15 +95,22 @@ fn a_tiered_topic_cannot_be_discarded() {
 
 /// Restores a backup that ends at offset 16, and returns the restored cluster.
 fn restore(single: &Single) -> Single {
+    restore_until(single, 1, 16)
+}
+
+/// Makes the restore with this `number` from a backup of `single` that ends at offset `end`.
+fn restore_until(single: &Single, number: u32, end: i64) -> Single {
     let (old, broker) = (single.broker.identity.get(), Broker::new(1, 4, -1));
+    let origin = Origin { restore: single.broker.identity().incarnation.restore, generation: 0 };
+    let (index, epoch) = (u64::from(number) * RESTORED, number.cast_signed() * 100_000);
     broker.identity.set(old);
-    broker.view.set(View { index: RESTORED, epoch: 100_000, ..broker.view.get() });
-    broker.batches.replace(single.broker.batches.borrow()[..8].to_vec());
-    broker.starts.replace(vec![16]);
+    broker.view.set(View { index, epoch, ..broker.view.get() });
+    broker.batches.replace(single.broker.batches.borrow()[..(end / RECORDS) as usize].to_vec());
+    broker.starts.replace(vec![end]);
     single.world.block_on(async {
         let bucket = &single.tiers.bucket;
         bucket.take_for_restore(broker.identity().incarnation, 1).await.expect("taken");
-        bucket.rewind(partition(0), (Origin::default(), 16), LeaderEpoch(100_000), RESTORED).await.expect("rewound");
+        bucket.rewind(partition(0), (origin, end), LeaderEpoch(epoch), index).await.expect("rewound");
     });
     single.join(&broker)
 }
@@ -183,6 +190,11 @@ fn a_rebuild_takes_no_record_of_an_incarnation_that_had_the_store_in_between() {
 fn recover_twice_and_lose_the_manifest(single: &Single) -> Single {
     let view = single.broker.view.get();
     single.broker.view.set(View { index: view.index + (2 << 20), epoch: view.epoch + (2 << 16), ..view });
+    lose_the_manifest(single)
+}
+
+/// Returns the next leader.
+fn lose_the_manifest(single: &Single) -> Single {
     single.bucket.borrow_mut().objects.retain(|key, _| !key.ends_with("/manifest"));
     let leader = single.restart();
     leader.clean_up_for(5);
@@ -225,6 +237,42 @@ fn recoveries_of_the_quorum_do_not_prevent_a_rebuild_if_the_store_was_never_give
         (0..8).for_each(|time| cluster.broker.append(time));
         cluster.clean_up_for(5);
         let leader = recover_twice_and_lose_the_manifest(&cluster);
+        assert_eq!(leader.read_all(), Ok((0, leader.broker.between(0, leader.broker.end()))));
+    }
+}
+
+/// Returns restore 2, from a backup of incarnation 0 that ends at offset `end`. Restore 1 has uploaded other records at 16..32.
+fn restore_past_another(end: i64, new_batches: i64) -> Single {
+    let production = Single::new(1, 0..16, small_options());
+    let first = restore(&production);
+    (0..8).for_each(|time| first.broker.append(time));
+    first.clean_up_for(5);
+    let second = restore_until(&production, 2, end);
+    (0..new_batches).for_each(|time| second.broker.append(time));
+    second.clean_up_for(5);
+    second
+}
+
+#[test]
+fn a_rebuild_is_refused_if_it_would_serve_records_of_an_earlier_restore() {
+    for (new_batches, is_recovered) in [(0, false), (8, false), (8, true)] {
+        let second = restore_past_another(32, new_batches);
+        let (key, objects) = (second.tiers.bucket.key(partition(0), "manifest"), second.data_keys());
+        let copy = second.bucket.borrow().objects[&key].clone();
+        let leader =
+            if is_recovered { recover_twice_and_lose_the_manifest(&second) } else { lose_the_manifest(&second) };
+        assert!(matches!(leader.read_all(), Err(TierError::Blocked { .. })), "{:?}", leader.read_all());
+        assert!(leader.problems().contains(&key) && has_all(&leader, &objects), "{}", leader.problems());
+        leader.bucket.borrow_mut().objects.insert(key, copy);
+        leader.clean_up_for(5);
+        assert_eq!(leader.read_all(), Ok((0, leader.broker.between(0, leader.broker.end()))));
+    }
+}
+
+#[test]
+fn an_earlier_restore_of_the_same_backup_does_not_prevent_a_rebuild() {
+    for new_batches in [0, 8] {
+        let leader = lose_the_manifest(&restore_past_another(16, new_batches));
         assert_eq!(leader.read_all(), Ok((0, leader.broker.between(0, leader.broker.end()))));
     }
 }
