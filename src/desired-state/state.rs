@@ -2,8 +2,8 @@
 
 use coreline_config::backup::RESTORING_FROM;
 use coreline_config::{Kind, Rule, broker_key, is_password, parse_value, topic_key};
+use coreline_formats::internal_topics::InternalKind;
 use coreline_formats::log::schema_ids;
-use coreline_formats::protocol::topic_name::{AUDIT_TOPIC, OFFSETS_TOPIC, STATE_TOPIC};
 use coreline_security::Acl;
 use coreline_security::acl_binding::ResourceKind;
 use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
@@ -145,7 +145,10 @@ impl fmt::Display for Problem {
 
 /// Returns true for the topics in which Coreline's or Kafka's brokers keep their own state.
 pub fn is_of_brokers(topic: &str) -> bool {
-    [OFFSETS_TOPIC, STATE_TOPIC, AUDIT_TOPIC, "__share_group_state", "__remote_log_metadata"].contains(&topic)
+    matches!(
+        InternalKind::of(topic),
+        Some(InternalKind::Coordinator | InternalKind::AuditLog | InternalKind::KafkaTiering)
+    )
 }
 
 /// Returns true for those topics, and for that of the schema registry.

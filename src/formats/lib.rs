@@ -5,6 +5,7 @@ pub mod cow_map;
 pub mod error_code;
 pub mod id_map;
 pub mod ids;
+pub mod internal_topics;
 pub mod log;
 pub mod pattern;
 pub mod protocol;

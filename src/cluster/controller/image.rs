@@ -19,8 +19,9 @@ use super::trash::{FormerName, Trashed};
 use super::voters::Voters;
 use coreline_formats::cow_map::CowMap;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId, PartitionIndex, TopicId};
+use coreline_formats::internal_topics::InternalKind;
 use coreline_formats::log::partition_metadata;
-use coreline_formats::protocol::topic_name::{AUDIT_TOPIC, OFFSETS_TOPIC, STATE_TOPIC};
+use coreline_formats::protocol::topic_name::AUDIT_TOPIC;
 use renamed_topics::RenamedTopics;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -281,8 +282,6 @@ fn collision_key(name: &str) -> Option<Arc<str>> {
     name.contains(['.', '_']).then(|| name.replace('.', "_").into())
 }
 
-pub(super) const INTERNAL_TOPICS: &[&str] = &[OFFSETS_TOPIC, STATE_TOPIC, "__share_group_state"];
-
 impl ClusterImage {
     /// Returns the topic with this name. It is never one in the trash.
     pub fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
@@ -512,10 +511,15 @@ impl ClusterImage {
             return;
         }
         let name: Arc<str> = name.into();
+        let internal = match InternalKind::of(&name) {
+            Some(InternalKind::Coordinator) => true,
+            // A user's topic may have the name of the audit log, but not such an id.
+            Some(InternalKind::AuditLog) => id.0.get_version_num() == 8,
+            Some(InternalKind::Registry | InternalKind::KafkaTiering) | None => false,
+        };
         let topic = TopicImage {
             id,
-            // A user's topic may have the name of the audit log, but not such an id.
-            internal: INTERNAL_TOPICS.contains(&&*name) || &*name == AUDIT_TOPIC && id.0.get_version_num() == 8,
+            internal,
             name: name.clone(),
             directory: name,
             trashed: None,

@@ -5,13 +5,14 @@ use super::policy_checks::{PolicyCheck, check_policies, shape_of};
 use super::protected_records::Protection;
 use super::{CommandError, ConfigChange, Evaluated, Outcome, ResourceRef, rack_checks};
 use crate::controller::RackSettings;
-use crate::controller::image::{ClusterImage, INTERNAL_TOPICS};
+use crate::controller::image::ClusterImage;
 use crate::controller::records::{ConfigResource, MetadataRecord};
 use crate::controller::topic_cores::{self, MAX_CORES, SPREADING};
 use coreline_config::client_metrics::{SUBSCRIPTIONS, SUBSCRIPTIONS_MAX};
 use coreline_config::racks::{MIN_RACKS, MIN_RACKS_CAP};
 use coreline_config::{AlterOperation, ONLY_FOR_ALL_BROKERS, alter, deletion, dynamic_stores, policy, tiering};
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::internal_topics::InternalKind;
 use std::collections::BTreeMap;
 
 /// Changes settings, resource by resource. `racks` are the controller's own settings.
@@ -125,7 +126,8 @@ pub(super) fn check_max_cores(
     if !after.contains_key(MAX_CORES) || before.get(MAX_CORES) == after.get(MAX_CORES) {
         return Ok(());
     }
-    let is_internal = INTERNAL_TOPICS.contains(&topic) || image.topic(topic).is_some_and(|topic| topic.internal);
+    let is_internal = InternalKind::of(topic) == Some(InternalKind::Coordinator)
+        || image.topic(topic).is_some_and(|topic| topic.internal);
     if is_internal && topic_cores::limit(after).is_some() {
         let message = format!("{MAX_CORES} cannot be set on {topic}: partitions of internal topics cannot be moved.");
         return Err(CommandError::new(ErrorCode::InvalidConfig, message));

@@ -2,12 +2,11 @@
 //! node can bypass them.
 
 use super::{Command, CommandError, MirrorCommand, ResourceRef};
-use crate::controller::image::{ClusterImage, INTERNAL_TOPICS, TopicImage};
+use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::records::MetadataRecord;
 use coreline_config::policy::{self, Policy, Settings, Shape};
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::log::schema_ids::is_registry_topic;
-use coreline_formats::protocol::topic_name::AUDIT_TOPIC;
+use coreline_formats::internal_topics::InternalKind;
 use std::cell::{OnceCell, RefCell};
 
 /// The most rules in one error, and the most topics that one command names in the log.
@@ -63,7 +62,10 @@ impl PolicyCheck {
 
     /// Returns true for the topics without which the cluster does not work. No policy applies to them.
     pub fn exempts(topic: &str) -> bool {
-        INTERNAL_TOPICS.contains(&topic) || is_registry_topic(topic) || topic == AUDIT_TOPIC
+        matches!(
+            InternalKind::of(topic),
+            Some(InternalKind::Coordinator | InternalKind::AuditLog | InternalKind::Registry)
+        )
     }
 
     /// Returns what was found.

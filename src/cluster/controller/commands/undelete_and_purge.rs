@@ -6,7 +6,7 @@ use super::delete_topics::{check_deletable, disabled, hide, permanently};
 use super::mirrored_topics::new_leader_epochs;
 use super::policy_checks::shape_of;
 use super::{CommandError, ConfigChange, Context, Evaluated, Outcome, ResourceRef};
-use crate::controller::image::{ClusterImage, INTERNAL_TOPICS, TopicImage};
+use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::records::MetadataRecord;
 use crate::controller::trash::{Naming, Trashed};
 use coreline_config::AlterOperation;
@@ -14,6 +14,7 @@ use coreline_config::deletion::{MIN_FREE_PERCENT, trash_ms};
 use coreline_config::policy::Shape;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, TopicId};
+use coreline_formats::internal_topics::InternalKind;
 use coreline_formats::log::partition_metadata::encode_id;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -165,7 +166,7 @@ fn check_return(
         return Err(CommandError::new(ErrorCode::TopicAlreadyExists, message));
     }
     check_name(image, name)?;
-    if INTERNAL_TOPICS.contains(&name) {
+    if InternalKind::of(name) == Some(InternalKind::Coordinator) {
         return Err(CommandError::new(ErrorCode::InvalidTopicException, format!("{name} is an internal topic.")));
     }
     check_tiering(image, name, &topic.configs, &topic.configs)?;
