@@ -75,6 +75,7 @@ pub use elect_leaders::check_election;
 pub use internal_topic_replication::more_internal_replicas;
 pub use mirror_lifecycle::{MirrorCommand, check_new_link, find_link};
 pub use mirror_reversal::{ReversedTopic, RewindStep};
+pub use moved_applications::ended_moves;
 pub use policy_checks::{PolicyCheck, Violations};
 pub use producer_ids::PRODUCER_ID_BLOCK;
 pub use reassignments::is_reassigning;

@@ -2,7 +2,7 @@
 
 use super::Mirrors;
 use super::group_plan::{Here, Pass, Plan, Sides, There, has_stayed, with_owners};
-use super::group_remarks::Remark;
+use super::group_remarks::{NO_START, Remark};
 use super::mirror_on_shard::Running;
 use super::offsets_state::{Group, Offsets, Reads};
 use super::source_client::Listing;
@@ -18,9 +18,6 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The beginning of the note about partitions for which the source does not tell where a share group has begun.
-pub(super) const NO_START: &str = "The source has no start offset for share group";
 
 /// How long the offsets of a group wait for a comparison, which a fetch of a throttled mirror makes due, and which takes a second.
 const COMPARED_WITHIN: Duration = Duration::from_secs(3);

@@ -7,7 +7,7 @@ use super::group_settings::GroupSettings;
 use super::messages::{MirrorCall, MirrorReply};
 use super::mirror_on_shard::Running;
 use super::offsets_state::{Group, Offsets, Reads};
-use super::source_error::SourceError;
+use super::source_error::{COORDINATORS_CHANGED, SourceError};
 use super::stuck_partitions::see_describe;
 use super::topic_and_settings_sync::{FULL_ROUND_EVERY, INTERVAL};
 use crate::first_few;
@@ -35,9 +35,6 @@ use std::time::Duration;
 const BROKER_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many groups are copied at the same time.
 const GROUPS_AT_ONCE: usize = 32;
-
-/// Why a pass over all brokers must be repeated.
-pub(super) const COORDINATORS_CHANGED: &str = "the group coordinators of this cluster have just changed";
 
 impl Mirrors {
     /// Carries out `CopyOffsets`, `RewindOffsets` or `ListGroups` for the groups that this broker coordinates.

@@ -4,13 +4,41 @@ use crate::{first_few, states};
 use std::collections::BTreeMap;
 
 /// The beginning of the note about groups that are to move, but whose offsets cannot be copied.
-pub(super) const USED_HERE: &str = "These groups are or were in use in this cluster, so their offsets are not copied";
+const USED_HERE: &str = "These groups are or were in use in this cluster, so their offsets are not copied";
 
 /// The beginning of the note about share groups that are [undecided](states::UNDECIDED) because of their settings.
-pub(super) const UNFIT: &str = "Undecided: these share groups would not work here as they do at the source";
+const UNFIT: &str = "Undecided: these share groups would not work here as they do at the source";
 
 /// The same for other groups.
-pub(super) const NO_SETTINGS: &str = "Undecided: the settings of these groups do not all apply here";
+const NO_SETTINGS: &str = "Undecided: the settings of these groups do not all apply here";
+
+/// The beginning of the note about partitions for which the source does not tell where a share group has begun.
+pub(super) const NO_START: &str = "The source has no start offset for share group";
+
+/// What a note means for a promotion.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum NoteKind {
+    /// Groups that are to move were used in this cluster.
+    UsedHere,
+    /// The settings of some groups do not all apply here.
+    UnfitSettings,
+    /// The source does not tell where a share group has begun.
+    NoStart,
+    Other,
+}
+
+impl NoteKind {
+    /// Brokers send each other their notes only as text, also those of other releases, so the beginnings must not change.
+    pub(super) fn of(note: &str) -> Self {
+        let kinds = [
+            (USED_HERE, Self::UsedHere),
+            (UNFIT, Self::UnfitSettings),
+            (NO_SETTINGS, Self::UnfitSettings),
+            (NO_START, Self::NoStart),
+        ];
+        kinds.into_iter().find(|(beginning, _)| note.starts_with(*beginning)).map_or(Self::Other, |(_, kind)| kind)
+    }
+}
 
 /// What an operator should know about a group.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,6 +3,7 @@
 
 use super::Mirrors;
 use super::offsets_state::Group;
+use super::source_error::refused_here;
 use coreline_coordinators::coordinator::ListPart;
 use coreline_coordinators::groups::copied_offsets::{Changes, CopyOffsets, HeldOffsets};
 use coreline_coordinators::groups::{Client, Request, Response};
@@ -25,10 +26,6 @@ pub(super) struct Local {
 
 fn client() -> Client {
     Client { id: "coreline-mirror".into(), ..Client::default() }
-}
-
-fn refused_here(code: ErrorCode) -> String {
-    format!("the coordinator in this cluster responded with {}", code.name())
 }
 
 impl Mirrors {

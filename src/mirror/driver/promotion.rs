@@ -17,7 +17,7 @@
 use super::Mirrors;
 use super::commands::{SUBMIT_TIMEOUT_MS, submit};
 use super::create_change_delete::{Caller, invalid};
-use super::group_remarks::{NO_SETTINGS, UNFIT, USED_HERE};
+use super::group_remarks::NoteKind;
 use super::source_client::{Listing, Source};
 use super::source_survey::Wanted;
 use super::topic_and_settings_sync::Leftovers;
@@ -79,10 +79,8 @@ pub(super) fn read_move(image: &ClusterImage, request: &AlterMirrorRequest) -> R
 
 /// Refuses a promotion if the notes of its last copy of offsets name a group that was used here, or would not work here.
 pub(super) fn check_groups(notes: &[String]) -> Result<(), CommandError> {
-    check_decided(&Vec::from_iter(
-        notes.iter().filter(|note| note.starts_with(UNFIT) || note.starts_with(NO_SETTINGS)).cloned(),
-    ))?;
-    match notes.iter().find(|note| note.starts_with(USED_HERE)) {
+    check_decided(&Vec::from_iter(notes.iter().filter(|note| NoteKind::of(note) == NoteKind::UnfitSettings).cloned()))?;
+    match notes.iter().find(|note| NoteKind::of(note) == NoteKind::UsedHere) {
         Some(note) => Err(invalid(format!(
             "{note}. Delete them here to take the offsets of the source, or use --ignore-warnings to keep those here."
         ))),

@@ -4,12 +4,11 @@
 use super::Mirrors;
 use super::commands::SUBMIT_TIMEOUT_MS;
 use super::create_change_delete::invalid;
-use super::group_copy::NO_START;
-use super::group_offset_copying::COORDINATORS_CHANGED;
+use super::group_remarks::NoteKind;
 use super::offsets_state::Group;
 use super::promotion::{check_decided, check_groups, read_move};
 use super::source_client::{Listing, Source};
-use super::source_error::{SourceError, check};
+use super::source_error::{SourceError, check, is_passing};
 use super::source_survey::Wanted;
 use crate::application::{Move, Surroundings};
 use crate::first_few;
@@ -43,12 +42,6 @@ const PRODUCERS_MAX: usize = 20;
 /// How long a preview is repeated while a coordinator of either cluster loads or moves, and the pause between the attempts.
 const COORDINATORS_WITHIN: Duration = Duration::from_secs(15);
 const RETRY: Duration = Duration::from_millis(500);
-
-/// Returns true if the reason for a failure passes within moments. Other brokers tell their reasons only as text.
-fn is_passing(why: &str) -> bool {
-    let codes = [ErrorCode::CoordinatorLoadInProgress, ErrorCode::CoordinatorNotAvailable, ErrorCode::NotCoordinator];
-    why.contains(COORDINATORS_CHANGED) || codes.iter().any(|code| why.contains(code.name()))
-}
 
 impl Mirrors {
     pub(crate) async fn preview(self: &Rc<Self>, request: &AlterMirrorRequest) -> Result<Preview, CommandError> {
@@ -149,7 +142,7 @@ impl Mirrors {
             preview.not_checked.insert(format!("whether the groups were used here; {why}"));
             Vec::new()
         });
-        preview.advice.extend(notes.iter().filter(|note| note.starts_with(NO_START)).cloned());
+        preview.advice.extend(notes.iter().filter(|note| NoteKind::of(note) == NoteKind::NoStart).cloned());
         notes
     }
 

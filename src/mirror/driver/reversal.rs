@@ -11,9 +11,8 @@ use crate::group_offset_ownership::Handover;
 use crate::topic_selection::Selection;
 use crate::{first_few, reversal};
 use coreline_cluster::controller::CommandError;
-use coreline_cluster::controller::commands::{MirrorCommand, check_new_link};
+use coreline_cluster::controller::commands::{MirrorCommand, check_new_link, ended_moves};
 use coreline_cluster::controller::mirrors::TopicState;
-use coreline_cluster::controller::mirrors::applications::FOLLOWS_AGAIN;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, Appended, DescribeMirrorResponse};
 use std::rc::Rc;
@@ -106,7 +105,7 @@ impl Mirrors {
             }
             caller.check_waits()?;
             let done = submit(&self.shard, name, MirrorCommand::Reverse(Box::new(link), topics)).await?;
-            refusals.extend(done.into_iter().filter(|text| text.starts_with(FOLLOWS_AGAIN)));
+            refusals.extend(ended_moves(done));
         } else if !has_begun && !refusals.is_empty() {
             return Err(invalid(format!("There is nothing to reverse. {}.", first_few(&refusals, "; "))));
         } else if !has_begun {

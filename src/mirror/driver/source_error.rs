@@ -6,6 +6,9 @@ use coreline_formats::protocol::source_versions::MissingApi;
 use coreline_jobs::Job;
 use std::fmt;
 
+/// Why a pass over all brokers must be repeated.
+pub(super) const COORDINATORS_CHANGED: &str = "the group coordinators of this cluster have just changed";
+
 /// The reason why a step that reads the source has failed. The mirror repeats the step in either case.
 #[derive(Debug)]
 pub(super) struct SourceError {
@@ -89,11 +92,32 @@ pub(super) fn check(what: &str, code: i16) -> Result<(), SourceError> {
     }
 }
 
+/// Returns the reason for a code of a coordinator in this cluster.
+pub(super) fn refused_here(code: ErrorCode) -> String {
+    format!("the coordinator in this cluster responded with {}", code.name())
+}
+
+/// Returns true if a reason that is worded in this file passes within moments, because a coordinator loads or moves. Brokers send
+/// each other their reasons only as text, also those of other releases.
+pub(super) fn is_passing(why: &str) -> bool {
+    let codes = [ErrorCode::CoordinatorLoadInProgress, ErrorCode::CoordinatorNotAvailable, ErrorCode::NotCoordinator];
+    why.contains(COORDINATORS_CHANGED) || codes.iter().any(|code| why.contains(code.name()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use coreline_io::Monotonic;
     use coreline_jobs::{Jobs, Kind};
+
+    #[test]
+    fn only_the_reasons_of_coordinators_that_load_or_move_are_passing() {
+        for (code, passes) in [(ErrorCode::NotCoordinator, true), (ErrorCode::GroupAuthorizationFailed, false)] {
+            let of_source = check("OffsetFetch", code.code()).expect_err("an error code");
+            assert_eq!([is_passing(&of_source.why), is_passing(&refused_here(code))], [passes; 2]);
+        }
+        assert!(is_passing(COORDINATORS_CHANGED));
+    }
 
     #[test]
     fn only_a_missing_permission_makes_a_job_stuck_at_once() {

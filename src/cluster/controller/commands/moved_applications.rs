@@ -4,9 +4,17 @@ use super::CommandError;
 use super::mirror_lifecycle::{Changes, refuse};
 use crate::controller::image::ClusterImage;
 use crate::controller::mirrors::MirrorChange;
-use crate::controller::mirrors::applications::{Application, FOLLOWS_AGAIN};
+use crate::controller::mirrors::applications::Application;
 use crate::controller::records::MetadataRecord;
 use std::collections::BTreeSet;
+
+/// The beginning of the message about a move that has ended. Nodes of other releases recognise it, so it must not change.
+const FOLLOWS_AGAIN: &str = "Follows the source again";
+
+/// Returns those decisions of a command that tell which moves it has ended. Between nodes, decisions are only text.
+pub fn ended_moves(decisions: Vec<String>) -> impl Iterator<Item = String> {
+    decisions.into_iter().filter(|text| text.starts_with(FOLLOWS_AGAIN))
+}
 
 fn set(changes: &mut Changes, source: &str, number: u64, application: Option<Application>) {
     let change = MirrorChange::Application(source.to_owned(), number, application.map(Box::new));

@@ -21,9 +21,6 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The principal that stands for every client.
 pub const EVERYONE: &str = "User:*";
 
-/// The beginning of the message about a move that has ended.
-pub const FOLLOWS_AGAIN: &str = "Follows the source again";
-
 /// What a promotion has handed over to this cluster. It names things, so the decision outlasts their deletion here.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
