@@ -12,6 +12,7 @@ use crate::table::{joined, table};
 use backup::BackupReport;
 use coreline_backup::Archive;
 use coreline_client::in_words::{bytes, counted, not_found, printable};
+use coreline_cluster::controller::object_store::production_of;
 use coreline_config::tiering::URL;
 use coreline_config::{BrokerConfig, Override};
 use coreline_formats::ids::PartitionId;
@@ -79,7 +80,7 @@ impl StoreSettings {
         })?);
         let mut found =
             config.log_dirs().iter().chain([&config.data_dir]).filter_map(|path| properties_of_any(path).ok()?);
-        let is_rehearsal = found.any(|found| rehearsal::production_of(&found.cluster_id).is_some());
+        let is_rehearsal = found.any(|found| production_of(&found.cluster_id).is_some());
         Ok(if is_rehearsal { rehearsal::read_only(store) } else { store })
     }
 

@@ -26,8 +26,6 @@ use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, Versio
 use std::ops::Range;
 use std::rc::Rc;
 
-pub use coreline_cluster::controller::object_store::production_of;
-
 const READS_ONLY: &str = "this cluster is a rehearsal, which only reads the object store";
 /// A partition is reported once it keeps the size of this many objects beyond its local retention: 1 GiB.
 pub(crate) const OVERDUE_OBJECTS_MAX: u64 = 128;

@@ -8,6 +8,7 @@ use coreline_backup::{
 };
 use coreline_cluster::backup_holds::Holds;
 use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::object_store::production_of;
 use coreline_cluster::settings::cluster_values;
 use coreline_cluster::singleton_tasks::runner;
 use coreline_config::BrokerConfig;
@@ -35,7 +36,6 @@ use coreline_security::acl_binding::Operation;
 use coreline_shards::ShardId;
 use coreline_store::{Isolation, OffsetQuery, ReadRequest};
 use coreline_tiering::Tiers;
-use coreline_tiering::rehearsal::production_of;
 use futures_util::future::{LocalBoxFuture, join, join_all};
 use std::cell::{Cell, RefCell};
 use std::future::pending;

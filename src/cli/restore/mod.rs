@@ -32,10 +32,11 @@ use coreline_backup::{Archive, Backup, Head, Nodes, Plan, defaults, incarnation_
 use coreline_client::in_words::printable;
 use coreline_client::now_ms;
 use coreline_cluster::controller::ClusterImage;
+use coreline_cluster::controller::object_store::production_of;
 use coreline_config::{BrokerConfig, NamedController};
 use coreline_formats::ids::BrokerId;
 use coreline_io::objects::Version;
-use coreline_tiering::rehearsal::{production_of, read_only};
+use coreline_tiering::rehearsal::read_only;
 use coreline_tiering::{Bucket, Incarnation, Origin, TierError};
 use futures_util::{StreamExt, TryStreamExt, stream};
 pub(crate) use patient_store::Patient;

@@ -1,8 +1,9 @@
 //! A rehearsal beside production.
 
 use super::*;
-use crate::rehearsal::{OVERDUE_OBJECTS_MAX, convert, production_of};
+use crate::rehearsal::{OVERDUE_OBJECTS_MAX, convert};
 use coreline_cluster::controller::mirrors::{Link, LinkState, MirrorChange};
+use coreline_cluster::controller::object_store::production_of;
 use coreline_cluster::controller::{ClusterImage, ConfigResource, MetadataRecord, RackSettings};
 use coreline_io::objects::{Condition, ObjectError};
 use futures_util::TryStreamExt;
