@@ -10,13 +10,12 @@ use coreline_cluster::controller::features::STREAMS_VERSION;
 use coreline_coordinators::groups::Request;
 use coreline_coordinators::groups::streams::HeartbeatResult;
 use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::internal_topics::InternalKind;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::streams_group::{self, HeartbeatRequest, HeartbeatResponse, StatusCode, TopicInfo};
 use coreline_formats::protocol::{ResponseFrame, topic_name};
 use coreline_node::Shard;
-use coreline_node::coordinator::groups::offsets_topic::OFFSETS_TOPIC;
 use coreline_node::coordinator::groups::{Groups, require_feature};
-use coreline_node::coordinator::transactions::state_topic::STATE_TOPIC;
 use coreline_node::net::{Close, RequestContext};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -82,7 +81,7 @@ async fn call(
 
 fn check_names(topics: &BTreeSet<&str>) -> Result<(), CommandError> {
     let those = |select: fn(&str) -> bool| topics.iter().copied().filter(|name| select(name)).collect::<Vec<_>>();
-    let internal = those(|name| [OFFSETS_TOPIC, STATE_TOPIC, "__share_group_state"].contains(&name));
+    let internal = those(|name| InternalKind::of(name) == Some(InternalKind::Coordinator));
     let invalid = those(|name| topic_name::check(name).is_err());
     let message = if !internal.is_empty() {
         format!("Use of Kafka internal topics {} in a Kafka Streams topology is prohibited.", internal.join(","))
