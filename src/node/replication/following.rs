@@ -1,13 +1,17 @@
-//! Fetches the partitions that one core of a leader owns: joins them, sends requests, and handles what the leader responds.
-//! `keeping_up` drives the connection for new records, and `catching_up` that for partitions that are far behind. Those that
-//! are far behind and in sync have a third one, see `backlog`.
+//! Fetches the partitions that one core of a leader owns: sends requests, and handles what the leader responds.
+//!
+//! `states` has the state of each partition, and `joining` prepares a log before it is fetched. `keeping_up` drives the connection
+//! for new records, and `catching_up` that for partitions that are far behind. Those that are far behind and in sync have a third
+//! one, see `backlog`.
 
 mod backlog;
 mod batch_memory;
 mod catching_up;
+mod joining;
 mod keeping_up;
+mod states;
 
-use super::common::{FetchSettings, LeaderCore, is_in_sync_again, spawn};
+use super::common::{FetchSettings, LeaderCore, spawn};
 use super::full_disk_leaves_isr::WithoutRoom;
 use super::guarded_truncation::{TruncationGuard, follow_log_start};
 use super::removed_tombstones::CheckedLogs;
@@ -15,22 +19,22 @@ use super::stuck_followers::{self, Setbacks, next_step_here};
 use super::throttles::Throttles;
 use crate::Shard;
 use crate::peers::{Connection, PeerError};
-use bytes::Bytes;
 use coreline_cluster::replication::backlog::Backlog;
 use coreline_cluster::replication::catching_up::{CatchingUp, lag_bytes_max};
 use coreline_cluster::replication::following::{Changes, Following, LogEnd};
 use coreline_cluster::replication::response_size;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
-use coreline_formats::log::batch;
 use coreline_formats::protocol::replica_fetch::{
-    LACKS_PRODUCERS, Position, ReplicaFetchRequest, ReplicaFetchResponse, ReplicaNews, SHUTDOWN_NOTICE,
+    Position, ReplicaFetchRequest, ReplicaFetchResponse, ReplicaNews, SHUTDOWN_NOTICE,
 };
 use coreline_io::Monotonic;
 use coreline_io::sync::Notify;
 use coreline_jobs::{Job, Kind};
 use coreline_store::{AppendError, LeadingGap};
 use futures_util::future::{OptionFuture, join_all};
+use joining::Alignment;
+use states::{FollowState, Followed, FollowedPartitions};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -40,8 +44,6 @@ use std::time::Duration;
 const OPEN_WITHIN: Duration = Duration::from_secs(2);
 /// For how long nothing may arrive of an answer, beyond the time that the leader may wait.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// The pause before a partition is tried again that the leader, or this broker, has refused.
-const AGAIN: Duration = Duration::from_millis(50);
 /// The pause before a leader is tried again that does not answer.
 const RECONNECT: Duration = Duration::from_millis(200);
 /// The pause before a partition is tried again that a disk refuses, of the leader or of this broker.
@@ -65,7 +67,8 @@ enum Purpose {
     CatchUp,
 }
 
-/// The partitions that one core of a leader owns, as far as they are fetched for this purpose.
+/// The partitions that one core of a leader owns, as far as they are fetched for this purpose. Only [`states`] adds
+/// and removes them.
 struct Fetcher {
     leader: LeaderCore,
     purpose: Purpose,
@@ -100,12 +103,6 @@ impl Fetcher {
     /// Returns the position in a partition, if the leader is asked for it in this epoch.
     fn position(&self, id: PartitionId, epoch: LeaderEpoch) -> Option<LogEnd> {
         self.following.borrow().get(id).filter(|end| end.leader_epoch == epoch)
-    }
-
-    fn remove(&self, id: PartitionId) {
-        self.following.borrow_mut().remove(id);
-        self.behind.borrow_mut().remove(id);
-        self.backlog.borrow_mut().remove(id);
     }
 }
 
@@ -144,37 +141,18 @@ impl From<PeerError> for End {
     }
 }
 
-/// Returns the pause before a partition is tried again after this error.
-fn pause_after(code: i16) -> Duration {
-    let is = |error: ErrorCode| error.code() == code;
-    if is(ErrorCode::KafkaStorageError) || is(ErrorCode::CorruptMessage) {
-        DISK_AGAIN
-    } else if is(ErrorCode::LeaderNotAvailable) {
-        // The leader loads the log.
-        RECONNECT
-    } else {
-        AGAIN
-    }
-}
-
 /// The partitions of this shard that other brokers lead, and the connections to these.
 pub(super) struct Follower {
     shard: Rc<Shard>,
     settings: FetchSettings,
     throttles: Rc<RefCell<Throttles>>,
     without_room: Rc<WithoutRoom>,
-    /// Where the leader of each partition is, and in which epoch.
-    followed: RefCell<BTreeMap<PartitionId, (LeaderCore, LeaderEpoch)>>,
-    /// The partitions that no connection fetches, because a task aligns their log or finds its end. There is at most one task in a
-    /// leader epoch, also if the partition was not followed for a while: a second one could truncate what was fetched after the first.
-    joining: RefCell<BTreeSet<(PartitionId, LeaderEpoch)>>,
+    followed: RefCell<FollowedPartitions>,
     fetchers: RefCell<BTreeMap<(LeaderCore, Purpose), Rc<Fetcher>>>,
     /// The number of open connections to leaders.
     fetch_connections: Cell<usize>,
-    /// Partitions whose log start is being moved to that of their leader.
+    /// Partitions for which a task moves the log start to that of their leader. It runs in any state, and may outlast them all.
     moving_starts: RefCell<BTreeSet<PartitionId>>,
-    /// Partitions whose streamed records did not continue the log. They stay on the connection that catches up until they have.
-    with_gaps: RefCell<BTreeSet<PartitionId>>,
     truncations: Rc<TruncationGuard>,
     checked_logs: CheckedLogs,
     setbacks: Setbacks,
@@ -198,11 +176,9 @@ impl Follower {
             throttles: Rc::clone(throttles),
             without_room: Rc::clone(without_room),
             followed: RefCell::default(),
-            joining: RefCell::default(),
             fetchers: RefCell::default(),
             fetch_connections: Cell::default(),
             moving_starts: RefCell::default(),
-            with_gaps: RefCell::default(),
             truncations,
             checked_logs: CheckedLogs::default(),
             setbacks: Setbacks::new(shard.jobs.clone()),
@@ -217,12 +193,12 @@ impl Follower {
 
     /// Returns the partitions, in order.
     pub(super) fn partitions(&self) -> Vec<PartitionId> {
-        self.followed.borrow().keys().copied().collect()
+        self.followed.borrow().ids()
     }
 
     /// Returns the leader that a partition follows, and in which epoch.
     pub(super) fn leader_of(&self, id: PartitionId) -> Option<(LeaderCore, LeaderEpoch)> {
-        self.followed.borrow().get(&id).copied()
+        self.followed.borrow().get(id).map(|followed| (followed.leader, followed.epoch))
     }
 
     /// Returns the cores of leaders that have not responded for too long.
@@ -242,7 +218,7 @@ impl Follower {
 
     /// Notes that an attempt to fetch a partition has failed, unless it is not followed any more.
     fn failed(&self, id: PartitionId, cause: impl std::fmt::Display, next_step: &str) {
-        if self.followed.borrow().contains_key(&id) {
+        if self.leader_of(id).is_some() {
             self.setbacks.failed((id, || self.shard.image().partition_name(id)), cause, next_step, self.now());
         }
     }
@@ -274,8 +250,8 @@ impl Follower {
         assert_ne!(leader.broker, self.shard.node_id(), "{id}: a broker does not follow itself");
 
         self.stop_following(id);
-        self.followed.borrow_mut().insert(id, (leader, epoch));
-        if self.joining.borrow_mut().insert((id, epoch)) {
+        let needs_task = self.followed.borrow_mut().add(id, leader, epoch);
+        if needs_task {
             spawn(&self.shard, "join a leader", Rc::clone(self).join(id, epoch, Purpose::KeepUp));
         }
     }
@@ -290,75 +266,10 @@ impl Follower {
 
     /// Stops fetching a partition.
     pub(super) fn stop_following(&self, id: PartitionId) {
-        let Some((leader, _)) = self.followed.borrow_mut().remove(&id) else { return };
-        self.checked_logs.forget(id);
-        self.setbacks.forget(id);
-        self.with_gaps.borrow_mut().remove(&id);
-        let fetchers = self.fetchers.borrow();
-        let all = [Purpose::KeepUp, Purpose::Backlog, Purpose::CatchUp].map(|purpose| fetchers.get(&(leader, purpose)));
-        all.into_iter().flatten().for_each(|fetcher| fetcher.remove(id));
-    }
-
-    /// Returns the leader of a partition, if it is followed in this epoch.
-    fn leader_in(&self, id: PartitionId, epoch: LeaderEpoch) -> Option<LeaderCore> {
-        self.leader_of(id).filter(|(_, followed)| *followed == epoch).map(|(leader, _)| leader)
-    }
-
-    /// Fetches a partition from the end of its log on, once that is known. It begins on the connection for `purpose`. Each task
-    /// in [`Self::joining`] ends with this.
-    async fn join(self: Rc<Self>, id: PartitionId, leader_epoch: LeaderEpoch, purpose: Purpose) {
-        let store = &self.shard.store;
-        while self.leader_in(id, leader_epoch).is_some() {
-            // It would rejoin the ISR of an idle partition at once, and hold up the next write.
-            if store.several().is_some_and(|disks| disks.hangs(id)) {
-                self.shard.runtime.sleep(pause_after(ErrorCode::KafkaStorageError.code())).await;
-                continue;
-            }
-            match store.log(id).committed_end().await {
-                // A move has hidden the log meanwhile, so it cannot tell whether it lacks producers.
-                Ok(_) if store.log(id).local_end_offsets().is_none() => self.shard.runtime.sleep(AGAIN).await,
-                Ok((end, last_epoch)) => {
-                    let noted =
-                        self.shard.first_copies.follows_from(&self.shard.runtime, &self.shard.image(), id, end).await;
-                    if let Err(why) = noted {
-                        self.failed(id, why, next_step_here(ErrorCode::KafkaStorageError));
-                        self.shard.runtime.sleep(DISK_AGAIN).await;
-                        continue;
-                    }
-                    let Some(leader) = self.leader_in(id, leader_epoch) else { break };
-                    let lacks_producers = last_epoch.0 < 0 && store.log(id).lacks_producers();
-                    let last_epoch = if lacks_producers { LeaderEpoch(LACKS_PRODUCERS) } else { last_epoch };
-                    self.begin(id, leader, LogEnd { leader_epoch, end: end.0, last_epoch }, purpose);
-                    break;
-                }
-                Err(error) => {
-                    tracing::debug!(partition = %id, "cannot be followed yet: {error}");
-                    self.failed(id, format_args!("the log cannot be loaded: {error}"), next_step_here(error.code));
-                    self.shard.runtime.sleep(pause_after(error.code.code())).await;
-                }
-            }
+        if self.remove(id) {
+            self.checked_logs.forget(id);
+            self.setbacks.forget(id);
         }
-        self.joining.borrow_mut().remove(&(id, leader_epoch));
-    }
-
-    /// Drops a partition from its connection until a task has joined it again.
-    fn take_off(&self, fetcher: &Fetcher, id: PartitionId, epoch: LeaderEpoch) {
-        fetcher.remove(id);
-        let is_first = self.joining.borrow_mut().insert((id, epoch));
-        assert!(is_first, "{id}: a partition is not fetched while it joins");
-    }
-
-    fn start_aligning(self: &Rc<Self>, fetcher: &Fetcher, id: PartitionId, news: ReplicaNews) {
-        self.take_off(fetcher, id, LeaderEpoch(news.leader_epoch));
-        spawn(&self.shard, "align with a leader", Rc::clone(self).align(id, news));
-    }
-
-    /// Fetches a partition from this position on, as one that is near the end of the leader's log. If it is not, the
-    /// leader says so.
-    fn keep_up(self: &Rc<Self>, id: PartitionId, leader: LeaderCore, end: LogEnd) {
-        let fetcher = self.fetcher(leader, Purpose::KeepUp);
-        fetcher.following.borrow_mut().put(id, end);
-        fetcher.joined.notify_all();
     }
 
     fn fetcher(self: &Rc<Self>, leader: LeaderCore, purpose: Purpose) -> Rc<Fetcher> {
@@ -538,13 +449,11 @@ impl Follower {
                     let cause = format_args!("the leader, broker {}, responds with {code}", fetcher.leader.broker);
                     self.failed(id, cause, "check the log and the disk of that broker");
                 }
-                self.start_aligning(fetcher, id, news);
+                self.start_aligning(fetcher, id, epoch, Alignment::required_by(news));
                 continue;
             }
             if self.checked_logs.must_check(id, &news) {
-                // The records would stay in memory during the check.
-                let news = ReplicaNews { records: Bytes::new(), ..news };
-                self.start_aligning(fetcher, id, news);
+                self.start_aligning(fetcher, id, epoch, Alignment::required_by(news));
                 continue;
             }
             let added = match news.records.is_empty() {
@@ -622,48 +531,30 @@ impl Follower {
             // The leader's deletions are what frees this disk.
             self.take_offsets(id, news);
         }
+        let epoch = LeaderEpoch(news.leader_epoch);
         if error.code == ErrorCode::OffsetNotAvailable {
             // Streamed records begin after the log end. Only the other connection can tell whether compaction is the cause.
-            self.with_gaps.borrow_mut().insert(id);
-            let epoch = LeaderEpoch(news.leader_epoch);
+            self.followed.borrow_mut().set_gap(id, true);
             self.take_off(fetcher, id, epoch);
             return spawn(&self.shard, "join a leader", Rc::clone(self).join(id, epoch, Purpose::CatchUp));
         }
-        self.start_aligning(fetcher, id, self.refused(id, news, error.code));
-    }
-
-    /// Returns what to do about records that could not be appended, as a leader tells it. The records are left out: they
-    /// would stay in memory during the pause.
-    ///
-    /// DeleteRecords may move the start of a log into a batch. A log that has just begun there takes the whole batch. But
-    /// a follower that ends there may have other records before it, of an earlier leader:
-    /// ```text
-    /// leader      [ 70 ‥ 89 ][ 90 ‥      begins at 80
-    /// follower    ‥ 78 ][ 79 ]           without its last batch, it ends before 80, and begins anew there
-    /// ```
-    fn refused(&self, id: PartitionId, news: &ReplicaNews, error: ErrorCode) -> ReplicaNews {
-        let (error_code, leader_epoch, begin) = (error.code(), news.leader_epoch, news.log_start);
-        let refused = ReplicaNews { error_code, leader_epoch, ..ReplicaNews::default() };
-        let begins_within = batch::parse_header(&news.records).is_ok_and(|first| first.base_offset.0 < begin);
-        let ends_there = self.shard.store.log(id).local_end_offsets().is_some_and(|ends| ends.log_end.0 == begin);
-        if error == ErrorCode::OffsetOutOfRange && begins_within && ends_there {
-            return ReplicaNews { diverged_epoch: leader_epoch, diverged_end: begin - 1, log_start: begin, ..refused };
-        }
-        refused
+        self.start_aligning(fetcher, id, epoch, self.alignment_after_failed_append(id, news, error.code));
     }
 
     /// Tells the position of a partition again if it is fetched by a connection for new records. For example, the
     /// leader has just answered an older position, which was on its way on another connection, and may take it for
     /// the current one.
     fn tell_again(&self, id: PartitionId, leader: LeaderCore) {
-        for purpose in [Purpose::KeepUp, Purpose::Backlog] {
-            let Some(fetcher) = self.fetchers.borrow().get(&(leader, purpose)).cloned() else { continue };
-            let known = fetcher.following.borrow().get(id);
-            if let Some(end) = known {
-                fetcher.following.borrow_mut().put(id, end);
-                fetcher.joined.notify_all();
-            }
-        }
+        let followed = self.followed.borrow().get(id).filter(|followed| followed.leader == leader);
+        let Some(Followed { state: FollowState::Fetched(purpose @ (Purpose::KeepUp | Purpose::Backlog)), .. }) =
+            followed
+        else {
+            return;
+        };
+        let fetcher = Rc::clone(&self.fetchers.borrow()[&(leader, purpose)]);
+        let end = fetcher.following.borrow().get(id).expect("the fetcher of a partition has its position");
+        fetcher.following.borrow_mut().put(id, end);
+        fetcher.joined.notify_all();
     }
 
     /// Takes over the high watermark and the log start of the leader.
@@ -687,46 +578,5 @@ impl Follower {
                 this.leader_of(id).into_iter().for_each(|(leader, _)| this.tell_again(id, leader));
             });
         }
-    }
-
-    /// Makes the end of a log fit that of its leader, and fetches from there on.
-    async fn align(self: Rc<Self>, id: PartitionId, news: ReplicaNews) {
-        let (store, epoch) = (&self.shard.store, LeaderEpoch(news.leader_epoch));
-        let Some(leader) = self.leader_in(id, epoch) else { return self.join(id, epoch, Purpose::KeepUp).await };
-        let aligned = if news.diverged_end >= 0 {
-            let refused = || {
-                let cause = format_args!(
-                    "the leader, broker {}, lacks committed records, which this replica refuses to truncate",
-                    leader.broker
-                );
-                self.failed(
-                    id,
-                    cause,
-                    "check that a controller is active, or stop that broker so that another replica leads",
-                );
-            };
-            self.truncations.truncate_if_allowed(&self.shard, id, &news, refused).await
-        } else if let Some(removed_end) = news.removed_end() {
-            self.checked_logs.check(&self.shard, (id, epoch), removed_end, is_in_sync_again(&self.shard)).await
-        } else if news.error_code == ErrorCode::OffsetOutOfRange.code() && news.log_start >= 0 {
-            follow_log_start(&self.shard, id, epoch, Offset(news.log_start)).await
-        } else if news.error_code == ErrorCode::UnknownProducerId.code() {
-            store.log(id).take_over_producers(epoch, Offset(news.log_start), news.records).await
-        } else {
-            self.shard.runtime.sleep(pause_after(news.error_code)).await;
-            Ok(())
-        };
-        if let Err(error) = aligned {
-            let cause = format_args!("the log cannot be reconciled with the leader's log: {error}");
-            self.failed(id, cause, next_step_here(error.code));
-            if error.code != ErrorCode::NotLeaderOrFollower && self.setbacks.must_log(id) {
-                tracing::warn!(
-                    partition = %self.shard.image().partition_name(id),
-                    "failed to reconcile the log with the leader's log; will retry: {error}"
-                );
-            }
-            self.shard.runtime.sleep(RECONNECT).await;
-        }
-        self.join(id, epoch, Purpose::KeepUp).await;
     }
 }

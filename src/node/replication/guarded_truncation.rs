@@ -11,7 +11,6 @@ use coreline_cluster::replication::truncation::{LeaderLog, Relief, Verdict};
 use coreline_config::tiering::is_enabled;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_formats::protocol::replica_fetch::ReplicaNews;
 use coreline_io::sync::{Notify, Semaphore};
 use coreline_store::{Diverged, ReadError};
 use std::cell::RefCell;
@@ -62,6 +61,16 @@ pub(super) async fn follow_log_start(
     shard.store.log(id).follow_log_start(leader_epoch, start).await
 }
 
+/// Where the log of a follower parts from that of its leader, and what is known of the leader's log.
+#[derive(Clone, Copy)]
+pub(super) struct Divergence {
+    pub(super) at: Diverged,
+    /// -1 if the leader has not told it.
+    pub(super) leader_log_start: Offset,
+    /// -1 if the leader has not told it, or the follower has found the divergence itself.
+    pub(super) leader_high_watermark: Offset,
+}
+
 /// What a shard keeps to guard its truncations.
 pub(super) struct TruncationGuard {
     /// The refusals that the controller has not been told of.
@@ -78,24 +87,25 @@ impl Default for TruncationGuard {
 }
 
 impl TruncationGuard {
-    /// Removes what the leader does not have according to `news`, if that is allowed. The caller asks the leader again in
+    /// Removes what the leader does not have, if that is allowed. The caller asks the leader again in
     /// any case. Calls `refused` if it is not allowed.
     pub(super) async fn truncate_if_allowed(
         &self,
         shard: &Shard,
         id: PartitionId,
-        news: &ReplicaNews,
+        leader_epoch: LeaderEpoch,
+        divergence: Divergence,
         refused: impl FnOnce(),
     ) -> Result<(), ReadError> {
-        let (store, leader_epoch) = (&shard.store, LeaderEpoch(news.leader_epoch));
+        let store = &shard.store;
         if shard.controller.look(|image| image.mirrors.pending_rewind(id).is_some()) {
             // The leader truncates for the reversal of a mirror. That counts only once the controller has recorded it.
             shard.runtime.sleep(REWIND_POLL).await;
             return Ok(());
         }
-        let diverged = Diverged { epoch: LeaderEpoch(news.diverged_epoch), end: Offset(news.diverged_end) };
+        let diverged = divergence.at;
         let plan = store.log(id).plan_truncation(diverged).await?;
-        let leader = LeaderLog { log_start: Offset(news.log_start), diverged_end: diverged.end };
+        let leader = LeaderLog { log_start: divergence.leader_log_start, diverged_end: diverged.end };
         let verdict = shard.controller.look(|image| {
             let partition = image.partition(id).filter(|partition| partition.leader_epoch == leader_epoch)?;
             Some((plan.judge(leader, partition, shard.node_id()), partition.is_candidate(shard.node_id())))
@@ -110,7 +120,7 @@ impl TruncationGuard {
                     leader_epoch,
                     high_watermark: plan.high_watermark,
                     committed_epoch: plan.committed_epoch,
-                    leader_high_watermark: Offset(news.high_watermark),
+                    leader_high_watermark: divergence.leader_high_watermark,
                 };
                 self.refusals.borrow_mut().insert(id, refusal);
                 self.has_refusals.notify_all();

@@ -1,11 +1,11 @@
-//! Moves partitions to the connection for backlogs, and back. [`coreline_cluster::replication::backlog`] decides, and
+//! Ends the stay of partitions on the connection for backlogs. [`coreline_cluster::replication::backlog`] decides, and
 //! `keeping_up` drives that connection, too.
 
+use super::states::FollowState;
 use super::{Fetcher, Follower, Purpose, Terms};
 use crate::peers::Connection;
-use crate::replication::common::{LeaderCore, is_in_sync};
+use crate::replication::common::is_in_sync;
 use coreline_cluster::replication::backlog::ANY_LAG;
-use coreline_cluster::replication::following::LogEnd;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::replica_fetch::STREAMING;
 use std::rc::Rc;
@@ -16,27 +16,13 @@ const SESSIONS_FROM: i32 = 1 << 15;
 const WAIT_MS_MAX: i32 = 500;
 
 impl Follower {
-    /// Returns true if a partition can be fetched on the connection for backlogs.
-    pub(super) fn can_stream(&self, id: PartitionId) -> bool {
-        !self.with_gaps.borrow().contains(&id)
-    }
-
-    /// Fetches a partition from this position on, on the connection for backlogs.
-    pub(super) fn stream_backlog(self: &Rc<Self>, id: PartitionId, leader: LeaderCore, end: LogEnd) {
-        let fetcher = self.fetcher(leader, Purpose::Backlog);
-        fetcher.following.borrow_mut().put(id, end);
-        fetcher.backlog.borrow_mut().put(id, self.now());
-        fetcher.joined.notify_all();
-    }
-
     /// Hands the partitions that no longer belong on this connection to the others, and returns them.
     pub(super) fn release_backlog(self: &Rc<Self>, fetcher: &Fetcher) -> Vec<PartitionId> {
         let is_awaited = |id| is_in_sync(&self.shard, id, self.shard.node_id());
         let leaving = fetcher.backlog.borrow_mut().take_leaving(self.now(), is_awaited);
         for id in &leaving {
             let end = fetcher.following.borrow().get(*id).expect("a partition with a backlog is fetched");
-            fetcher.remove(*id);
-            self.begin(*id, fetcher.leader, end, Purpose::KeepUp);
+            self.begin(*id, fetcher.leader, FollowState::Fetched(Purpose::Backlog), end, Purpose::KeepUp);
         }
         leaving
     }

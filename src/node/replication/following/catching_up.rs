@@ -5,6 +5,7 @@
 //! the [link is long](coreline_cluster::replication::long_link), and a rest follows. Partitions change their turns and
 //! connections only between rounds.
 
+use super::states::FollowState;
 use super::{End, Fetcher, Follower, Purpose, Received, Terms};
 use crate::peers::Connection;
 use crate::replication::common::{LeaderCore, is_in_sync};
@@ -209,12 +210,18 @@ impl Follower {
 
     /// Begins to fetch a partition from this position on. A throttled one begins as if it were far behind, because
     /// nobody limits what the other connection brings.
-    pub(super) fn begin(self: &Rc<Self>, id: PartitionId, leader: LeaderCore, end: LogEnd, purpose: Purpose) {
+    pub(super) fn begin(
+        self: &Rc<Self>,
+        id: PartitionId,
+        leader: LeaderCore,
+        from: FollowState,
+        end: LogEnd,
+        purpose: Purpose,
+    ) {
         if purpose == Purpose::CatchUp || self.throttled(id, leader).is_limited() {
-            self.catch_up(id, leader, end, u64::MAX);
-            self.fetcher(leader, Purpose::CatchUp).joined.notify_all();
+            self.catch_up(id, from, self.behind(id, leader, end, u64::MAX));
         } else {
-            self.keep_up(id, leader, end);
+            self.keep_up(id, from, end);
         }
     }
 
@@ -231,8 +238,6 @@ impl Follower {
         if throttled.by_follower {
             self.throttles.borrow().fetched.book(self.now(), taken);
         }
-        // The next position may be told on the other connection.
-        fetcher.following.borrow_mut().remove(id);
         fetcher.behind.borrow_mut().answered(id, taken, lag_bytes);
         let part = u64::from(self.part_bytes());
         let is_behind = is_behind(lag_bytes, part, throttled.is_limited());
@@ -240,38 +245,32 @@ impl Follower {
             true => is_in_sync(&self.shard, id, self.shard.node_id()),
             false => backlog::is_busy(taken, part) && !throttled.is_limited(),
         };
-        if has_backlog && self.can_stream(id) {
-            fetcher.remove(id);
+        let from = FollowState::Fetched(fetcher.purpose);
+        if has_backlog && self.followed.borrow().get(id).is_some_and(|followed| !followed.has_gap) {
             self.setbacks.caught_up(id);
-            self.stream_backlog(id, fetcher.leader, end);
+            self.stream_backlog(id, from, end);
         } else if !is_behind {
-            fetcher.remove(id);
             self.setbacks.caught_up(id);
-            self.with_gaps.borrow_mut().remove(&id);
-            self.keep_up(id, fetcher.leader, end);
+            self.followed.borrow_mut().set_gap(id, false);
+            self.keep_up(id, from, end);
         } else {
-            fetcher.backlog.borrow_mut().remove(id);
             if taken > 0 {
                 self.setbacks.lags((id, || self.shard.image().partition_name(id)), lag_bytes, self.now());
             }
-            self.catch_up(id, fetcher.leader, end, lag_bytes);
-            if fetcher.purpose != Purpose::CatchUp {
-                self.fetcher(fetcher.leader, Purpose::CatchUp).joined.notify_all();
-            }
+            self.catch_up(id, from, self.behind(id, fetcher.leader, end, lag_bytes));
         }
     }
 
-    /// Lets a partition that is far behind wait for its turn.
-    fn catch_up(self: &Rc<Self>, id: PartitionId, leader: LeaderCore, end: LogEnd, lag_bytes: u64) {
+    /// Returns what decides the turns of a partition that is far behind.
+    fn behind(&self, id: PartitionId, leader: LeaderCore, end: LogEnd, lag_bytes: u64) -> Behind {
         let Throttled { by_leader, by_follower, by_balancer } = self.throttled(id, leader);
-        let behind = Behind {
+        Behind {
             end,
             urgency: if by_balancer { Urgency::Paced } else { self.urgency(id) },
             is_throttled: by_follower,
             is_throttled_by_leader: by_leader,
             lag_bytes,
-        };
-        self.fetcher(leader, Purpose::CatchUp).behind.borrow_mut().put(id, behind);
+        }
     }
 
     fn urgency(&self, id: PartitionId) -> Urgency {
