@@ -193,7 +193,8 @@ impl Copier {
         if end.is_some_and(|end| end <= at) {
             return Ok(());
         }
-        let (from, to) = (self.source.join(&name), self.target.join(&name));
+        let from = self.source.join(&name);
+        let to = self.target.join(&name);
         let source = self.rt.open(&from, OpenOptions { read_only: true, ..OpenOptions::default() }).await?;
         let len = if let Some(end) = end { end } else { source.size().await? };
         let too_short = || IoError::new("copy", std::io::Error::other("the file has become shorter")).on(&from);

@@ -91,7 +91,8 @@ impl ShardDisks {
             let now = self.rt.now();
             let until = now.plus(thresholds.check_interval() * REPORT_CHECKS);
             for (disk, store) in self.stores() {
-                let (dir, (check, counted)) = (self.disks.dir(disk), &mut checks[usize::from(disk)]);
+                let dir = self.disks.dir(disk);
+                let (check, counted) = &mut checks[usize::from(disk)];
                 self.judge(dir, check, store.write_times().sample(now.since_start()), thresholds, until);
                 if store.disk_is_full() {
                     dir.report(Trouble::Full, until);
@@ -122,8 +123,10 @@ impl ShardDisks {
 
     /// Measures the space and the load of a disk, and notices if it fails or is unmounted while nothing is written to it.
     async fn probe(self: Rc<Self>, disk: u16) {
-        let (rt, dir) = (&self.rt, self.disks.dir(disk));
-        let (mut written, mut told) = (0, None);
+        let rt = &self.rt;
+        let dir = self.disks.dir(disk);
+        let mut written = 0;
+        let mut told = None;
         while !self.is_closed.get() && dir.is_online() {
             match rt.read_file(&dir.path.join(PROPERTIES)).await {
                 Err(error)

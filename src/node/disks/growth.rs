@@ -20,7 +20,9 @@ impl Growth {
 
     /// Returns the time until only `reserve` is free. A single burst is no trend, so the slower half of the window counts.
     pub fn full_in(&self, reserve: u64) -> Option<Duration> {
-        let (first, middle, last) = (self.0.front()?, self.0.get(self.0.len() / 2)?, self.0.back()?);
+        let first = self.0.front()?;
+        let middle = self.0.get(self.0.len() / 2)?;
+        let last = self.0.back()?;
         let rate = |from: &(Duration, u64), to: &(Duration, u64)| {
             from.1.saturating_sub(to.1) as f64 / to.0.saturating_sub(from.0).as_secs_f64()
         };

@@ -145,7 +145,8 @@ impl LogDir {
 
     /// Returns what is wrong, and the next step.
     pub fn describe(&self, trouble: Trouble) -> String {
-        let (name, replicas) = (&self.name, self.replicas());
+        let name = &self.name;
+        let replicas = self.replicas();
         let why = self.failure.get().map_or("", String::as_str);
         match trouble {
             Trouble::Offline if self.is_configured() => format!(

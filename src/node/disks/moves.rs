@@ -71,11 +71,13 @@ struct Attempt<'a> {
 impl ShardDisks {
     /// Carries out the requests for partitions of this shard, one after the other.
     pub(super) async fn move_requested(self: &Rc<Self>) {
-        let (progress, mut has_work) = (self.progress(), false);
+        let progress = self.progress();
+        let mut has_work = false;
         for (id, Move { to, .. }) in self.disks.moves() {
             let Some(from) = self.route(id).filter(|_| !self.is_closed.get()) else { continue };
             let Some(spec) = self.slot(from).store.get().and_then(|store| store.spec(id)) else { continue };
-            let (name, dir) = (format!("{}-{}", spec.topic, id.index), &self.disks.dir(to).name);
+            let name = format!("{}-{}", spec.topic, id.index);
+            let dir = &self.disks.dir(to).name;
             if from == to {
                 self.disks.end_move(id, to);
                 continue;
@@ -117,8 +119,10 @@ impl ShardDisks {
         let destination = self.store_on(to).await.ok_or_else(|| unusable(to))?;
         let source = self.live(from).ok_or_else(|| unusable(from))?;
         let number = self.disks.placements.next_number();
-        let (future, to) = (FutureReplica::new(&self.disks.dir(to).path, id, number), Placement { disk: to, number });
-        let (copied, size) = (Cell::default(), Cell::default());
+        let future = FutureReplica::new(&self.disks.dir(to).path, id, number);
+        let to = Placement { disk: to, number };
+        let copied = Cell::default();
+        let size = Cell::default();
         let attempt = Attempt { shard: self, id, name, from, to, source, destination, future, copied, size };
         source.pause_compaction(Some(id));
         let moved = attempt.run().await;
@@ -137,7 +141,8 @@ impl Pace for Attempt<'_> {
     }
 
     async fn before(&self, bytes: u64) -> IoResult<()> {
-        let (rt, disks) = (&self.shard.rt, &self.shard.disks);
+        let rt = &self.shard.rt;
+        let disks = &self.shard.disks;
         while self.is_wanted() {
             if disks.move_rate.try_book(rt.now().since_start(), bytes) {
                 self.copied.set(self.copied.get() + bytes);
@@ -160,7 +165,8 @@ impl Attempt<'_> {
     }
 
     fn note_progress(&self) {
-        let ((bytes, records), copied_bytes) = (self.size.get(), self.copied.get());
+        let (bytes, records) = self.size.get();
+        let copied_bytes = self.copied.get();
         let missing = bytes.saturating_sub(copied_bytes) as f64 / bytes.max(1) as f64;
         let lag = (records as f64 * missing).ceil() as i64;
         self.shard.disks.note_progress(self.id, Move { to: self.to.disk, copied_bytes, lag });
@@ -190,7 +196,8 @@ impl Attempt<'_> {
     }
 
     async fn run(&self) -> Result<(), Stop> {
-        let (rt, disks) = (&self.shard.rt, &self.shard.disks);
+        let rt = &self.shard.rt;
+        let disks = &self.shard.disks;
         let size = self.on(self.from, self.source.log(self.id).size()).await??;
         let free = disks.dir(self.to.disk).space().unwrap_or_default().free_bytes;
         // A part stays free: on a full disk, all partitions would refuse writes.
@@ -275,7 +282,8 @@ impl Attempt<'_> {
 
     /// Steps 3 to 6.
     async fn switch(&self, copier: Copier, version: u64) -> Result<(), Stop> {
-        let (shard, rt) = (self.shard, &self.shard.rt);
+        let shard = self.shard;
+        let rt = &self.shard.rt;
         let _busy = self.reserve_names(&self.destination.spec(self.id).expect("it is held"));
         shard.routes.borrow_mut().insert(self.id, self.to.disk);
         let departed = match self.on(self.from, self.source.depart(self.id)).await {
@@ -312,7 +320,9 @@ impl Attempt<'_> {
     }
 
     fn finish(&self, mut copier: Copier) -> impl Future<Output = IoResult<()>> + 'static {
-        let (rt, destination, name) = (self.shard.rt.clone(), Rc::clone(self.destination), self.name.clone());
+        let rt = self.shard.rt.clone();
+        let destination = Rc::clone(self.destination);
+        let name = self.name.clone();
         let root = self.shard.disks.dir(self.to.disk).path.clone();
         async move {
             copier.finish().await?;
@@ -324,14 +334,16 @@ impl Attempt<'_> {
 
     /// Step 4.
     async fn record(&self) -> bool {
-        let (shard, entry) = (self.shard, [(self.id, self.to)]);
+        let shard = self.shard;
+        let entry = [(self.id, self.to)];
         let may_record = self.is_switching() && !shard.is_closed.get();
         may_record && shard.disks.record(&shard.rt, &entry, |_| self.is_switching()).await && self.is_switching()
     }
 
     /// Steps 5 and 6.
     async fn complete(&self, departed: &Departed) -> Result<(), Stop> {
-        let (shard, rt) = (self.shard, &self.shard.rt);
+        let shard = self.shard;
+        let rt = &self.shard.rt;
         let root = &shard.disks.dir(self.to.disk).path;
         let target = root.join(&self.name);
         while let Ok(Err(error)) = self.on(self.to.disk, self.future.put_in_place(rt, &target)).await {

@@ -82,8 +82,16 @@ impl Disks {
         record_at_startup: (bool, bool),
         fatal: FatalHandler,
     ) -> Arc<Self> {
-        let (moves, busy, move_rate) = Default::default();
-        Arc::new(Self { dirs, placements, moves, busy, move_rate, record_at_startup, fatal, _locks: locks })
+        Arc::new(Self {
+            dirs,
+            placements,
+            moves: Mutex::default(),
+            busy: Mutex::default(),
+            move_rate: RateLimiter::default(),
+            record_at_startup,
+            fatal,
+            _locks: locks,
+        })
     }
 
     /// Returns the disk with this index.
@@ -129,7 +137,9 @@ impl Disks {
         of_shard: &StoreOptions,
         on_failure: impl Fn() + 'static,
     ) -> StoreOptions {
-        let (this, rt, dir) = (Arc::clone(self), rt.clone(), self.dir(disk));
+        let this = Arc::clone(self);
+        let rt = rt.clone();
+        let dir = self.dir(disk);
         let fatal = move |reason: FatalReason, message: String| {
             this.fail(&rt, disk, reason.into(), &message);
             on_failure();
@@ -206,7 +216,8 @@ impl Disks {
             self.end_move(*id, placement.disk);
         }
         if self.placements.covered(file) {
-            let (this, runtime) = (Arc::clone(self), rt.clone());
+            let this = Arc::clone(self);
+            let runtime = rt.clone();
             drop(rt.spawn(TaskGroup::Background, "merge placements", async move {
                 if let Err(error) = this.placements.write_all(&runtime).await {
                     tracing::warn!("failed to merge the files that record the disks of replicas: {error}");

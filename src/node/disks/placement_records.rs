@@ -118,7 +118,8 @@ impl Placements {
 
     /// Writes one file with all entries, and removes those that it replaces.
     pub(super) async fn write_all(&self, rt: &Runtime) -> IoResult<()> {
-        let (number, replaced) = (self.next_number(), self.state().files.clone());
+        let number = self.next_number();
+        let replaced = self.state().files.clone();
         let mut file = Encoder::new(number, &self.state().recorded.disks);
         for id in walk(|last| self.state().recorded.entries.after(last)) {
             self.get(id).into_iter().for_each(|placement| file.push(id, placement));

@@ -71,7 +71,8 @@ impl ShardDisks {
 
     pub(super) async fn place_all(self: &Rc<Self>) {
         let _turn = self.placing.acquire(1).await;
-        let (mut chosen, mut ready) = (Vec::new(), BTreeMap::new());
+        let mut chosen = Vec::new();
+        let mut ready = BTreeMap::new();
         for id in self.unplaced.take() {
             let parked = self.parked.borrow().get(&id).map(|parked| (Self::name_of(&parked.spec), parked.serial));
             let Some((name, serial)) = parked.filter(|_| !self.is_closed.get()) else { continue };

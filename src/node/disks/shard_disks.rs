@@ -158,8 +158,10 @@ impl ShardDisks {
 
     /// Opens a store that gets one of `shares` equal parts of the shard's memory and open files.
     async fn open_store(&self, disk: u16, shares: usize) -> Result<&Rc<LogStore>, StoreError> {
-        let (slot, all) = (self.slot(disk), &self.options);
-        let (alarm, changed) = (Rc::clone(&slot.alarm), Rc::clone(&self.changed));
+        let slot = self.slot(disk);
+        let all = &self.options;
+        let alarm = Rc::clone(&slot.alarm);
+        let changed = Rc::clone(&self.changed);
         let on_failure = move || {
             alarm.set(Some(Trouble::Offline));
             changed.notify_all();
@@ -230,7 +232,8 @@ impl ShardDisks {
 
     /// Takes over what the node knows of a disk.
     pub(super) fn follow_trouble(&self, disk: u16) {
-        let (slot, dir) = (self.slot(disk), self.disks.dir(disk));
+        let slot = self.slot(disk);
+        let dir = self.disks.dir(disk);
         let trouble = dir.trouble(self.rt.now());
         if !slot.alarm.set(trouble) {
             return;

@@ -133,7 +133,8 @@ pub async fn probe(
     let found = config.log_dirs().iter().zip(found).map(|(dir, found)| Ok((absolute(dir), found?)));
     let found: Vec<(String, Found)> = found.collect::<Result<_, Refusal>>()?;
     let recognized = recognize(&found, &known).or_else(refuse)?;
-    let (mut dirs, mut locks) = (Vec::new(), Vec::<Box<dyn Any + Send + Sync>>::new());
+    let mut dirs = Vec::new();
+    let mut locks = Vec::<Box<dyn Any + Send + Sync>>::new();
     for (at, (disk, presence)) in recognized.iter().enumerate() {
         let path = config.log_dirs().get(at).cloned().unwrap_or_else(|| PathBuf::from(&disk.path));
         let holds_metadata = *presence == Presence::Online && path == config.data_dir;
@@ -207,7 +208,8 @@ async fn look_inside(rt: &Runtime, dir: &Path, config: &BrokerConfig, own: &Meta
         Ok(found) => found,
         Err(error) => return Ok(Found::Unusable(format!("{}: {error}", path.display()))),
     };
-    let (shown, has_served) = (dir.display(), has_journals(rt, dir).await);
+    let shown = dir.display();
+    let has_served = has_journals(rt, dir).await;
     if found.directory_id.is_some() && found.directory_id == own.directory_id {
         return refuse(same_directory(&absolute(&config.data_dir), &absolute(dir)));
     }

@@ -203,7 +203,8 @@ impl Locator<'_> {
     }
 
     async fn make_stray(&self, id: PartitionId, disk: u16, why: &str) -> IoResult<()> {
-        let (name, dir) = (self.image.partition_name(id), self.disks.dir(disk));
+        let name = self.image.partition_name(id);
+        let dir = self.disks.dir(disk);
         if let Some(aside) = rename_aside(self.rt, &dir.path, &name, STRAY_SUFFIX).await? {
             tracing::warn!(
                 "the old copy of {name} is not used, because {why}. Its records are kept in {}: see `coreline log stray list`",
@@ -221,7 +222,8 @@ impl Locator<'_> {
             entries => entries?,
         };
         for (id, number) in entries.iter().filter_map(|entry| FutureReplica::parse(&entry.name)) {
-            let (future, name) = (FutureReplica::new(root, id, number), self.image.partition_name(id));
+            let future = FutureReplica::new(root, id, number);
+            let name = self.image.partition_name(id);
             match self.disks.placements.get(id) {
                 Some(recorded) if recorded == (Placement { disk, number }) => {
                     future.put_in_place(self.rt, &root.join(&name)).await?;
@@ -307,8 +309,9 @@ impl Locator<'_> {
                 holders.extend((holds == Some(true)).then_some(disk));
             }
             if let [one, other, ..] = holders[..] {
-                let (name, [one, other]) =
-                    (self.image.partition_name(id), [one, other].map(|at| &self.disks.dir(at).name));
+                let name = self.image.partition_name(id);
+                let one = &self.disks.dir(one).name;
+                let other = &self.disks.dir(other).name;
                 let message = format!(
                     "the directory {name} is in both {one} and {other}, and there is no record of which is current: \
                      compare them with `coreline log dump`, and move the older one out of the log directories"
@@ -366,7 +369,8 @@ impl Locator<'_> {
         }
         let misplaced = self.misplaced_after_drain().await?;
         for (id, disk) in &misplaced {
-            let (name, dir) = (self.image.partition_name(*id), &self.disks.dir(*disk).name);
+            let name = self.image.partition_name(*id);
+            let dir = &self.disks.dir(*disk).name;
             tracing::info!("the directory {name} is now in {dir}");
         }
         self.place(misplaced);
@@ -379,7 +383,9 @@ impl Locator<'_> {
         for (disk, dir) in self.disks.online() {
             used.extend(has_journals(self.rt, &dir.path).await.then_some(disk));
         }
-        if let (1, Some(only)) = (used.len(), used.first()) {
+        if used.len() == 1
+            && let Some(only) = used.first()
+        {
             // Without a drain, which needs space: a full disk is a common reason for a second one.
             let all =
                 self.image.topics().flat_map(|topic| (0..topic.partitions.len()).map(|at| topic.partition_id(at)));

@@ -302,7 +302,9 @@ impl Drop for Watched<'_> {
             return;
         }
         // The caller has given up early.
-        let (clock, shared, id) = (runtime.clone(), Rc::downgrade(shared), self.id);
+        let clock = runtime.clone();
+        let shared = Rc::downgrade(shared);
+        let id = self.id;
         let left = self.until.since(runtime.now());
         drop(runtime.spawn(*group, "peer-timeout", async move {
             clock.sleep(left).await;
@@ -325,7 +327,8 @@ async fn write<S: Stream>(shared: Rc<Shared<S>>) {
 }
 
 async fn read(runtime: Runtime, shared: Rc<Shared<Transport<Socket>>>, security: Rc<Outgoing>) {
-    let (mut buffer, mut has_answered) = (BytesMut::new(), false);
+    let mut buffer = BytesMut::new();
+    let mut has_answered = false;
     while !shared.closed.get() {
         buffer.reserve(READ_BYTES);
         match shared.stream.read(&mut buffer).await {

@@ -158,20 +158,18 @@ impl Peers {
         client_id: impl Into<String>,
         group: TaskGroup,
     ) -> Rc<Self> {
-        let (open, opening, pools, fetched_bytes) = Default::default();
-        let (client_id, limits, warned) = (client_id.into(), RefCell::new(Limits::new(usize::MAX)), Cell::default());
         Rc::new(Self {
             runtime,
             names,
             security,
-            client_id,
+            client_id: client_id.into(),
             group,
-            fetched_bytes,
-            open,
-            opening,
-            pools,
-            limits,
-            warned,
+            fetched_bytes: Rc::default(),
+            open: RefCell::default(),
+            opening: RefCell::default(),
+            pools: RefCell::default(),
+            limits: RefCell::new(Limits::new(usize::MAX)),
+            warned: Cell::default(),
             is_foreign: Cell::new(false),
         })
     }
@@ -179,7 +177,8 @@ impl Peers {
     /// Creates an empty set of connections to the brokers of another cluster. Their responses are checked before they are
     /// decoded, so only the versions that [`Self::source_versions`] chooses can be sent.
     pub fn foreign(runtime: Runtime, helpers: Blocking, security: ClientSecurity, client_id: String) -> Rc<Self> {
-        let (security, names) = (Outgoing::foreign(security, helpers.clone()), NameLookups::new(helpers));
+        let security = Outgoing::foreign(security, helpers.clone());
+        let names = NameLookups::new(helpers);
         let peers = Self::secure(runtime, names, security, client_id, TaskGroup::Replication);
         peers.is_foreign.set(true);
         peers
@@ -284,7 +283,8 @@ impl Peers {
     /// Closes an idle connection if there are more of them than free turns. So the pools together never have more
     /// connections than turns.
     fn close_surplus(&self) {
-        let (pools, limits) = (self.pools.borrow(), self.limits.borrow());
+        let pools = self.pools.borrow();
+        let limits = self.limits.borrow();
         let idle = |pool: &&Rc<Pool>| pool.idle.borrow().len();
         let free = limits.shared_turns.available() + pools.values().map(|pool| pool.turn.available()).sum::<usize>();
         if pools.values().map(|pool| idle(&pool)).sum::<usize>() > free
@@ -358,7 +358,8 @@ impl Peers {
     async fn connect(&self, to: &Endpoint, timeout: Duration) -> Result<Connection, PeerError> {
         // Another cluster may be far away, and TLS and SASL take six more round trips.
         let rest = if self.is_foreign.get() { timeout.saturating_sub(OPEN_WITHIN) } else { Duration::ZERO };
-        let (timeout, accepted) = (timeout.min(OPEN_WITHIN), Cell::new(None));
+        let timeout = timeout.min(OPEN_WITHIN);
+        let accepted = Cell::new(None);
         let too_long = async {
             self.runtime.sleep(timeout).await;
             if !rest.is_zero() && accepted.get().is_some() {
@@ -401,7 +402,8 @@ impl Peers {
                     accepted.set(Some(address));
                     let secured = self.security.secure(&self.runtime, stream, &to.host).await.map_err(distrust)?;
                     let fetched_bytes = Rc::clone(&self.fetched_bytes);
-                    let (runtime, security) = (&self.runtime, &self.security);
+                    let runtime = &self.runtime;
+                    let security = &self.security;
                     return Ok(Connection::new(runtime, security, secured, &self.client_id, self.group, fetched_bytes));
                 }
                 Err(error) => {

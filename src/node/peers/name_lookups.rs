@@ -62,7 +62,8 @@ impl NameLookups {
     async fn find_by(&self, host: &str, look_up: impl FnOnce(&str) -> Found + Send + 'static) -> Found {
         let (answer, answered) = bounded(1);
         if self.must_begin(host, answer) {
-            let (lookups, host) = (Arc::clone(&self.lookups), host.to_owned());
+            let lookups = Arc::clone(&self.lookups);
+            let host = host.to_owned();
             self.helpers.start(move || {
                 let begun = Instant::now();
                 let found = look_up(&host);

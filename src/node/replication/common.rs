@@ -78,7 +78,8 @@ pub(super) fn is_in_sync(shard: &Shard, id: PartitionId, broker: BrokerId) -> bo
 /// Returns a function that is true for a partition of which this broker has all records, or that does not exist any
 /// more.
 pub(super) fn is_in_sync_again(shard: &Shard) -> impl Fn(&str, i32) -> bool + 'static {
-    let (image, me) = (shard.image(), shard.node_id());
+    let image = shard.image();
+    let me = shard.node_id();
     move |topic: &str, index: i32| {
         image
             .topic_in_directory(topic)

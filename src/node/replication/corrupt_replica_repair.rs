@@ -148,7 +148,8 @@ impl Repairs {
     /// Leaves the replicas that may lead partitions. Those that this broker has to keep are loaded again when somebody
     /// asks for them: their files may be put back. Returns why it has to.
     async fn leave(&self, partitions: Vec<PartitionId>) -> Refusals {
-        let (store, broker) = (&self.shard.store, self.shard.node_id());
+        let store = &self.shard.store;
+        let broker = self.shard.node_id();
         let epoch = self.shard.image().brokers.get(&broker).map(|known| known.epoch);
         let Some(epoch) = epoch.filter(|_| !partitions.is_empty()) else { return Refusals::new() };
         partitions.iter().for_each(|id| store.log(*id).give_up_damaged(true));

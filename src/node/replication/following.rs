@@ -276,21 +276,18 @@ impl Follower {
         if let Some(known) = self.fetchers.borrow().get(&(leader, purpose)) {
             return Rc::clone(known);
         }
-        let (following, behind, joined) = (RefCell::default(), RefCell::default(), Notify::default());
-        let (backlog, waits_since, heard) = (RefCell::default(), Cell::default(), RefCell::default());
         let connecting =
             self.shard.jobs.track(Kind::Replication, format!("the partitions of broker {}", leader.broker));
-        let told_of_stall = Cell::default();
         let new = Rc::new(Fetcher {
             leader,
             purpose,
-            following,
-            behind,
-            backlog,
-            joined,
-            waits_since,
-            heard,
-            told_of_stall,
+            following: RefCell::default(),
+            behind: RefCell::default(),
+            backlog: RefCell::default(),
+            joined: Notify::default(),
+            waits_since: Cell::default(),
+            heard: RefCell::default(),
+            told_of_stall: Cell::default(),
             connecting,
         });
         self.fetchers.borrow_mut().insert((leader, purpose), Rc::clone(&new));
@@ -300,7 +297,8 @@ impl Follower {
 
     /// Fetches from a leader until the node stops.
     async fn fetch(self: Rc<Self>, fetcher: Rc<Fetcher>) {
-        let (runtime, mut is_refused) = (&self.shard.runtime, false);
+        let runtime = &self.shard.runtime;
+        let mut is_refused = false;
         loop {
             let joined = fetcher.joined.notified();
             if fetcher.is_empty() {
@@ -359,7 +357,8 @@ impl Follower {
     /// Returns the most bytes of records that a response may have now.
     fn response_bytes_max(&self) -> i32 {
         let wanted = self.settings.response_bytes.unsigned_abs() as usize;
-        let (memory, connections) = (self.shard.config.replica_fetch_bytes, self.fetch_connections.get());
+        let memory = self.shard.config.replica_fetch_bytes;
+        let connections = self.fetch_connections.get();
         i32::try_from(response_size::of_follower(memory, connections, wanted)).unwrap_or(i32::MAX)
     }
 
@@ -430,7 +429,8 @@ impl Follower {
             return Err(End::Failed(format!("the leader returned error {}", response.error_code)));
         }
         fetcher.connecting.idle();
-        let (mut commits, mut work) = (Vec::with_capacity(response.partitions.len()), 0);
+        let mut commits = Vec::with_capacity(response.partitions.len());
+        let mut work = 0;
         let is_kept = batch_memory::is_worth_keeping(response.partitions.iter().map(|news| &news.records[..]));
         for news in response.partitions {
             if work >= UNINTERRUPTED_BYTES {
@@ -559,12 +559,14 @@ impl Follower {
 
     /// Takes over the high watermark and the log start of the leader.
     fn take_offsets(self: &Rc<Self>, id: PartitionId, news: &ReplicaNews) {
-        let (store, epoch) = (&self.shard.store, LeaderEpoch(news.leader_epoch));
+        let store = &self.shard.store;
+        let epoch = LeaderEpoch(news.leader_epoch);
         store.log(id).set_high_watermark(epoch, Offset(news.high_watermark));
         let is_behind = store.log(id).local_end_offsets().is_some_and(|ends| ends.log_start.0 < news.log_start);
         // One task for each partition: while the disk is full, each answer may tell of the log start.
         if is_behind && self.moving_starts.borrow_mut().insert(id) {
-            let (this, start) = (Rc::clone(self), Offset(news.log_start));
+            let this = Rc::clone(self);
+            let start = Offset(news.log_start);
             spawn(&self.shard, "log start of a leader", async move {
                 if let Err(error) = follow_log_start(&this.shard, id, epoch, start).await {
                     tracing::debug!(partition = %id, "the log start stays: {error}");

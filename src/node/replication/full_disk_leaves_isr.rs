@@ -60,7 +60,8 @@ impl WithoutRoom {
     /// Returns the leader of a partition, and the change that takes this broker out of the in-sync replicas. `None` if it is
     /// not among them, or if the partition needs it.
     fn without_this_broker(&self, image: &ClusterImage, id: PartitionId) -> Option<(BrokerId, IsrChange)> {
-        let (topic, me) = (image.topic_by_id(id.topic)?, self.shard.node_id());
+        let topic = image.topic_by_id(id.topic)?;
+        let me = self.shard.node_id();
         let partition = topic.partition(id.index.0).filter(|partition| partition.isr.contains(&me))?;
         let others: Vec<BrokerId> = partition.isr.iter().copied().filter(|other| *other != me).collect();
         let rule = in_sync_settings(&self.shard.config, image, topic).rule(image, partition);
@@ -69,7 +70,8 @@ impl WithoutRoom {
         }
         // -1 stands for any process of a broker that stays.
         let isr = others.into_iter().map(|other| (other, -1)).collect();
-        let (leader_epoch, partition_epoch) = (partition.leader_epoch, partition.partition_epoch);
+        let leader_epoch = partition.leader_epoch;
+        let partition_epoch = partition.partition_epoch;
         Some((partition.leader, IsrChange { partition: id, leader_epoch, partition_epoch, isr }))
     }
 }

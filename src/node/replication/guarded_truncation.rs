@@ -130,7 +130,8 @@ impl TruncationGuard {
             }
             Verdict::Refuse => {
                 let (after, _) = store.log(id).truncate_to(leader_epoch, diverged).await?;
-                let (name, before) = (shard.image().partition_name(id), plan.high_watermark);
+                let name = shard.image().partition_name(id);
+                let before = plan.high_watermark;
                 tracing::warn!(partition = %name, %before, %after, "committed records were lost: the leader does not have them");
                 Ok(())
             }
@@ -173,7 +174,8 @@ impl TruncationGuard {
 
     /// Tells the active controller of refused truncations, until the node stops.
     pub(super) async fn report_refusals(self: Rc<Self>, shard: Rc<Shard>) {
-        let (broker, now) = (shard.node_id(), || shard.runtime.now().since_start());
+        let broker = shard.node_id();
+        let now = || shard.runtime.now().since_start();
         let mut quiet_until = Duration::ZERO;
         loop {
             let found = self.has_refusals.notified();

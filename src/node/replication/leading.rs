@@ -152,9 +152,17 @@ impl Leader {
             // and a full disk may take it back.
             let end = self.shard.store.log(id).local_end_offsets().map_or(-1, |ends| ends.committed.0);
             let leading = Leading::new(id, partition, rule, end, now);
-            let (low_watermark, followers_begin, is_watched) = (-1, i64::MAX, true);
-            let sessions = Vec::new();
-            led.insert(id, Led { leading, end, low_watermark, followers_begin, is_watched, sessions });
+            led.insert(
+                id,
+                Led {
+                    leading,
+                    end,
+                    low_watermark: -1,
+                    followers_begin: i64::MAX,
+                    is_watched: true,
+                    sessions: Vec::new(),
+                },
+            );
         }
         drop(led);
         self.watched.borrow_mut().insert(id);
@@ -173,7 +181,8 @@ impl Leader {
         let ends = self.shard.store.log(id).local_end_offsets();
         if let Some(led) = self.led.borrow_mut().get_mut(&id) {
             led.end = ends.map_or(led.end, |ends| led.end.max(ends.committed.0));
-            (led.low_watermark, led.followers_begin) = (-1, i64::MAX);
+            led.low_watermark = -1;
+            led.followers_begin = i64::MAX;
         }
         self.move_high_watermark(id);
         self.move_low_watermark(id);
@@ -305,8 +314,10 @@ impl Leader {
     fn move_low_watermark(&self, id: PartitionId) {
         let mut all = self.led.borrow_mut();
         let Some(led) = all.get_mut(&id) else { return };
-        let (store, epoch) = (&self.shard.store, led.leading.epoch());
-        let (low_watermark, begin) = (led.leading.low_watermark(), led.leading.followers_begin());
+        let store = &self.shard.store;
+        let epoch = led.leading.epoch();
+        let low_watermark = led.leading.low_watermark();
+        let begin = led.leading.followers_begin();
         if std::mem::replace(&mut led.low_watermark, low_watermark) != low_watermark {
             store.log(id).set_low_watermark(epoch, Offset(low_watermark));
         }

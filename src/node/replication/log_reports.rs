@@ -50,7 +50,8 @@ impl LogReporter {
             return;
         }
         self.shard.first_copies.load(&self.shard.runtime, &self.shard.image()).await;
-        let (mut candidacies, mut seen) = (Candidacies::default(), Arc::<ClusterImage>::default());
+        let mut candidacies = Candidacies::default();
+        let mut seen = Arc::<ClusterImage>::default();
         loop {
             let image = self.shard.image();
             self.find_candidacies(&mut candidacies, &seen, &image).await;
@@ -104,7 +105,9 @@ impl LogReporter {
 
     /// Reports the logs of those partitions that still wait for it. Those that must be reported again are due afterwards.
     async fn send_log_reports(&self, partitions: &[PartitionId], candidacies: &mut Candidacies) {
-        let (store, image, broker) = (&self.shard.store, self.shard.image(), self.shard.node_id());
+        let store = &self.shard.store;
+        let image = self.shard.image();
+        let broker = self.shard.node_id();
         let awaited = |id: &PartitionId| Some((*id, awaited_in(image.partition(*id)?, broker)?));
         let awaited: Vec<(PartitionId, LeaderEpoch)> = partitions.iter().filter_map(awaited).collect();
         let Some(epoch) = image.last_epoch_of(broker).filter(|_| !awaited.is_empty()) else { return };

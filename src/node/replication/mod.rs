@@ -92,7 +92,8 @@ pub struct Replication {
 
 impl std::fmt::Debug for Replication {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (led, followed) = (self.leader.partitions().len(), self.follower.partitions().len());
+        let led = self.leader.partitions().len();
+        let followed = self.follower.partitions().len();
         f.debug_struct("Replication").field("led", &led).field("followed", &followed).finish_non_exhaustive()
     }
 }
@@ -103,7 +104,9 @@ impl Replication {
         let thresholds = Thresholds::from_millis(shard.config.integer(THRESHOLD_KEY));
         let fetch_wait = Duration::from_millis(FetchSettings::of(shard).wait_ms.unsigned_abs().into());
         // A part gets handles only to parts that exist already, so calls between them cannot form a cycle.
-        let (throttles, sessions, isr_due) = (Rc::default(), Rc::default(), Rc::default());
+        let throttles = Rc::default();
+        let sessions = Rc::default();
+        let isr_due = Rc::default();
         let truncations = Rc::<TruncationGuard>::default();
         let without_room = WithoutRoom::new(shard, &isr_due);
         let leader = Leader::new(shard, &sessions, &without_room, &isr_due, thresholds, fetch_wait);
@@ -121,7 +124,8 @@ impl Replication {
             seen_changes: Cell::default(),
             missed_checks: RefCell::new(MissedChecks::new(thresholds)),
         });
-        let (committed, moved) = (Rc::downgrade(&leader), Rc::downgrade(&leader));
+        let committed = Rc::downgrade(&leader);
+        let moved = Rc::downgrade(&leader);
         let hook: CommitHook = Rc::new(move |id, end| {
             if let Some(leader) = committed.upgrade() {
                 leader.committed(id, end.0);
@@ -175,7 +179,8 @@ impl Replication {
     /// Takes over the node's lease, if it has one yet, and returns what this shard has measured since the last check for stalls.
     /// `usual_write` is how long a slow write takes on the other nodes.
     pub fn check(&self, lease: Option<Monotonic>, usual_write: Duration) -> CoreSample {
-        let (shard, now) = (&self.shard, self.shard.runtime.now());
+        let shard = &self.shard;
+        let now = self.shard.runtime.now();
         if self.missed_checks.borrow_mut().checked(now.since_start()) {
             // Whatever has stopped core 0 here may have stopped it on the leaders, too, and may be over there.
             self.follower.forget_stall_notices();
@@ -198,7 +203,8 @@ impl Replication {
             return false;
         }
         let mut checks = self.missed_checks.borrow_mut();
-        let (was_known, has_stopped) = (checks.has_stopped(), checks.look(self.shard.runtime.now().since_start()));
+        let was_known = checks.has_stopped();
+        let has_stopped = checks.look(self.shard.runtime.now().since_start());
         if has_stopped && !was_known {
             tracing::warn!("core 0 is not responding; check what it is busy with, and what else runs on its CPU");
             self.shard.lease.renew(Monotonic::default());
@@ -263,7 +269,8 @@ impl Replication {
 
     /// Applies the newest metadata: who leads the partitions of this shard.
     async fn follow_image(self: &Rc<Self>) {
-        let (image, seen) = (self.shard.image(), self.seen.borrow().clone());
+        let image = self.shard.image();
+        let seen = self.seen.borrow().clone();
         let changes = self.shard.config.changes();
         let has_same_settings = self.seen_changes.replace(changes) == changes;
         if image.index == seen.index && seen.index > 0 && has_same_settings {

@@ -62,7 +62,8 @@ impl SickDisks {
 
     /// Reacts to troubled disks until the node stops.
     pub(super) async fn leave_sick_disks(self, disks: Rc<ShardDisks>) {
-        let (mut hand_overs, mut settled_at) = (HandOvers::new(), None);
+        let mut hand_overs = HandOvers::new();
+        let mut settled_at = None;
         loop {
             let changed = disks.changed.notified();
             self.hand_over_leaderships(&disks, &mut hand_overs).await;
@@ -113,7 +114,9 @@ impl SickDisks {
     }
 
     async fn demote_hung(&self, disks: &ShardDisks) {
-        let (image, broker, mut in_sync) = (self.shard.image(), self.shard.node_id(), Vec::new());
+        let image = self.shard.image();
+        let broker = self.shard.node_id();
+        let mut in_sync = Vec::new();
         for id in disks.hung() {
             let isr = image.partition(id).map(|partition| &partition.isr);
             in_sync.extend(isr.is_some_and(|isr| isr.len() > 1 && isr.contains(&broker)).then_some(id));
@@ -127,8 +130,10 @@ impl SickDisks {
 
     /// Returns false if something must be tried again although the metadata does not change.
     async fn leave_offline(&self, disks: &Rc<ShardDisks>) -> bool {
-        let (image, broker) = (self.shard.image(), self.shard.node_id());
-        let (mut leaving, mut lost) = (Vec::new(), Vec::new());
+        let image = self.shard.image();
+        let broker = self.shard.node_id();
+        let mut leaving = Vec::new();
+        let mut lost = Vec::new();
         for (id, absence) in disks.offline() {
             let Some(partition) = image.partition(id) else { continue };
             match (absence, partition.is_candidate(broker)) {
@@ -145,7 +150,8 @@ impl SickDisks {
             }
             self.shard.runtime.yield_if_due().await;
         }
-        let (epoch, mut is_settled) = (image.last_epoch_of(broker).unwrap_or(-1), true);
+        let epoch = image.last_epoch_of(broker).unwrap_or(-1);
+        let mut is_settled = true;
         for partitions in leaving.chunks(CHANGES_MAX).map(<[_]>::to_vec) {
             let command = Command::LoseRecords { broker, epoch, partitions, log_ends: Vec::new() };
             is_settled &= self.submit_for(command).await.is_some_and(|done| done.iter().all(|done| *done));

@@ -125,7 +125,8 @@ impl Server {
         // Logs that are not loaded yet load together.
         request.positions.iter().for_each(|told| self.shard.store.log(id((told.topic, told.index))).start_load());
         let loaded_until = runtime.now().plus(LOADED_WITHIN);
-        let (mut news, mut snapshot_bytes) = (Vec::new(), 0);
+        let mut news = Vec::new();
+        let mut snapshot_bytes = 0;
         for position in request.positions {
             let has_room = snapshot_bytes <= limits.max_bytes;
             if let Some(found) = self.take_position(serving, position, loaded_until, has_room).await {
@@ -188,7 +189,8 @@ impl Server {
         });
         let found = if let Some(Some(may_lead)) = may_lead {
             serving.session.borrow_mut().put(id, position);
-            let (epoch, end) = (position.leader_epoch, (Offset(told.end), LeaderEpoch(told.last_epoch.max(-1))));
+            let epoch = position.leader_epoch;
+            let end = (Offset(told.end), LeaderEpoch(told.last_epoch.max(-1)));
             match self.loaded(id, loaded_until).await {
                 Ok(()) => {
                     // An empty follower lacks nothing that the object store has.
@@ -207,7 +209,8 @@ impl Server {
             && has_room
             && let Some(snapshot) = store.log(id).producers_before(Offset(told.end))
         {
-            (news.error_code, news.log_start) = (ErrorCode::UnknownProducerId.code(), told.end);
+            news.error_code = ErrorCode::UnknownProducerId.code();
+            news.log_start = told.end;
             serving.session.borrow_mut().answered(id, SentOffsets::default());
             return Some((news, vec![snapshot]));
         }
@@ -215,7 +218,8 @@ impl Server {
             && matches!(found, Ok(None) | Err(ErrorCode::OffsetOutOfRange))
             && let Some(start) = self.start_of_empty_follower(id)
         {
-            (news.error_code, news.log_start) = (ErrorCode::OffsetOutOfRange.code(), start);
+            news.error_code = ErrorCode::OffsetOutOfRange.code();
+            news.log_start = start;
             serving.session.borrow_mut().answered(id, SentOffsets::default());
             return Some((news, Vec::new()));
         }
@@ -235,11 +239,15 @@ impl Server {
                 // tell its position again: in a quiet partition it would not, and never get in sync.
                 news.error_code = ErrorCode::NotLeaderOrFollower.code();
             }
-            Ok(Some(diverged)) => (news.diverged_epoch, news.diverged_end) = (diverged.epoch.0, diverged.end.0),
+            Ok(Some(diverged)) => {
+                news.diverged_epoch = diverged.epoch.0;
+                news.diverged_end = diverged.end.0;
+            }
             Err(code) => news.error_code = code.code(),
         }
         if let Some(ends) = store.log(id).local_end_offsets() {
-            (news.high_watermark, news.log_start) = (ends.high_watermark.0, ends.log_start.0);
+            news.high_watermark = ends.high_watermark.0;
+            news.log_start = ends.log_start.0;
         }
         serving.session.borrow_mut().answered(id, SentOffsets::default());
         Some((news, Vec::new()))
@@ -248,7 +256,8 @@ impl Server {
     /// Returns the end of the uploaded records of a tiered log, if an empty follower is to begin there (KIP-1023).
     fn start_of_empty_follower(&self, id: PartitionId) -> Option<i64> {
         let shard = &self.shard;
-        let (uploaded, own) = (shard.store.log(id).known_manifest()?.end, shard.store.log(id).local_end_offsets()?);
+        let uploaded = shard.store.log(id).known_manifest()?.end;
+        let own = shard.store.log(id).local_end_offsets()?;
         let skips = shard.config.flag(dynamic_values(&shard.image(), shard.node_id()), SKIP_UPLOADED);
         (skips && own.log_start.0 < uploaded && uploaded <= own.high_watermark.0).then_some(uploaded)
     }
@@ -256,7 +265,8 @@ impl Server {
     /// Waits until a log is loaded, but not longer than `until`: the other partitions of the request wait, too. The
     /// follower asks again.
     async fn loaded(&self, id: PartitionId, until: Monotonic) -> Result<(), ErrorCode> {
-        let (store, runtime) = (&self.shard.store, &self.shard.runtime);
+        let store = &self.shard.store;
+        let runtime = &self.shard.runtime;
         if store.log(id).local_end_offsets().is_some() {
             return Ok(());
         }
@@ -271,11 +281,13 @@ impl Server {
     /// Reads the partitions with records of light clients. Returns the number of bytes. A partition that does not fit whole, or
     /// cannot be read, is left to [`Self::read_due`].
     async fn read_light(&self, serving: &Serving, limits: Limits, news: &mut Vec<News>) -> usize {
-        let (store, mut bytes) = (&self.shard.store, 0);
+        let store = &self.shard.store;
+        let mut bytes = 0;
         loop {
             let Some((id, position)) = serving.session.borrow_mut().next_light() else { return bytes };
             let left = limits.max_bytes.min(LIGHT_BYTES_MAX).saturating_sub(bytes);
-            let (offset, max_bytes) = (Offset(position.end), left.min(limits.partition_max));
+            let offset = Offset(position.end);
+            let max_bytes = left.min(limits.partition_max);
             let lag_bytes = store.log(id).bytes_from(offset);
             let request = ReadRequest {
                 offset,
@@ -304,7 +316,8 @@ impl Server {
     /// Reads the partitions that may have records, until there is no room for more.
     async fn read_due(&self, serving: &Serving, limits: Limits, news: &mut Vec<News>) {
         let Limits { max_bytes, partition_max, lag_bytes_max } = limits;
-        let (mut left, mut is_first) = (max_bytes, true);
+        let mut left = max_bytes;
+        let mut is_first = true;
         for id in serving.throttled.take() {
             serving.session.borrow_mut().has_records(id);
         }
@@ -352,14 +365,16 @@ impl Server {
                     continue;
                 }
                 Ok(read) => {
-                    (found.high_watermark, found.log_start) = (read.high_watermark.0, read.log_start_offset.0);
+                    found.high_watermark = read.high_watermark.0;
+                    found.log_start = read.log_start_offset.0;
                     found.lag_bytes = lag_after(lag_bytes, &read.records);
                     (read.records, read.end.0)
                 }
                 Err(error) => {
                     found.error_code = error.code.code();
                     if let Some(ends) = error.offsets {
-                        (found.high_watermark, found.log_start) = (ends.high_watermark.0, ends.log_start.0);
+                        found.high_watermark = ends.high_watermark.0;
+                        found.log_start = ends.log_start.0;
                     }
                     (Vec::new(), position.end)
                 }
@@ -404,7 +419,8 @@ impl Server {
         // The follower may close this connection, which must not look like a stall.
         self.leader.detach(id, serving);
         if let Some(ends) = self.shard.store.log(id).local_end_offsets() {
-            (news.high_watermark, news.log_start) = (ends.high_watermark.0, ends.log_start.0);
+            news.high_watermark = ends.high_watermark.0;
+            news.log_start = ends.log_start.0;
         }
         let offsets = SentOffsets { high_watermark: news.high_watermark, log_start: news.log_start };
         serving.session.borrow_mut().answered(id, offsets);
@@ -437,6 +453,10 @@ fn lag_after(lag_bytes: u64, records: &[Bytes]) -> i64 {
 }
 
 fn news_of(id: PartitionId, position: Position) -> ReplicaNews {
-    let (topic, index, leader_epoch) = (id.topic.0, id.index.0, position.leader_epoch.0);
-    ReplicaNews { topic, index, leader_epoch, ..ReplicaNews::default() }
+    ReplicaNews {
+        topic: id.topic.0,
+        index: id.index.0,
+        leader_epoch: position.leader_epoch.0,
+        ..ReplicaNews::default()
+    }
 }

@@ -89,7 +89,8 @@ impl Setbacks {
                 "raise the replication throttle if there is one, or check the disks and the network of both brokers",
             );
         }
-        (lag.bytes, lag.at) = (bytes, now);
+        lag.bytes = bytes;
+        lag.at = now;
     }
 
     /// Notes that a partition is no longer far behind. Its next lag is not compared with this one.
@@ -105,7 +106,8 @@ impl Setbacks {
 
     /// Ends the jobs whose setbacks are over. Returns true if others are left. Call this once in [`COMPARED_EVERY`].
     pub(super) fn expire(&self, now: Duration) -> bool {
-        let (mut failures, mut lags) = (self.failures.borrow_mut(), self.lags.borrow_mut());
+        let mut failures = self.failures.borrow_mut();
+        let mut lags = self.lags.borrow_mut();
         failures.retain(|_, failure| now < failure.at + OVER_AFTER);
         lags.retain(|_, lag| now < lag.at + OVER_AFTER);
         !failures.is_empty() || !lags.is_empty()

@@ -91,8 +91,11 @@ impl Reassignments {
 
     /// Watches reassignments until the node stops. While there is none, it looks only at topics that have changed.
     pub(super) async fn watch_reassignments(self) {
-        let (shard, me) = (&self.shard, self.shard.node_id());
-        let (mut watch, mut led, mut seen) = (Watch::default(), BTreeSet::new(), Arc::<ClusterImage>::default());
+        let shard = &self.shard;
+        let me = self.shard.node_id();
+        let mut watch = Watch::default();
+        let mut led = BTreeSet::new();
+        let mut seen = Arc::<ClusterImage>::default();
         loop {
             shard.runtime.sleep(LOOK).await;
             let image = shard.image();
@@ -103,7 +106,8 @@ impl Reassignments {
                 }
                 shard.runtime.yield_if_due().await;
             }
-            let (mut waiting, settings) = (Waiting::new(), ElectionSettings::of_node(&shard.config));
+            let mut waiting = Waiting::new();
+            let settings = ElectionSettings::of_node(&shard.config);
             for id in std::mem::take(&mut led) {
                 led.extend(self.note_waiting(&image, settings, id, &mut waiting).then_some(id));
                 shard.runtime.yield_if_due().await;

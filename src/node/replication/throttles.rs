@@ -61,14 +61,16 @@ impl Throttles {
     /// Returns how many cores of a broker limit what they send now, and what they take in; at least 1.
     fn cores(&self, image: &ClusterImage, broker: BrokerId) -> (u64, u64) {
         let cores = image.shards_of(broker);
-        let (mut sending, mut fetching) = (BTreeSet::new(), BTreeSet::new());
+        let mut sending = BTreeSet::new();
+        let mut fetching = BTreeSet::new();
         for id in self.topics.keys() {
             let Some(topic) = image.topic_by_id(*id) else { continue };
             for (at, partition) in topic.partitions.iter().enumerate() {
                 if partition.all_in_sync() || !partition.is_on(broker) {
                     continue;
                 }
-                let (id, core) = (topic.partition_id(at), partition.core_on(broker, cores));
+                let id = topic.partition_id(at);
+                let core = partition.core_on(broker, cores);
                 if partition.leader == broker && self.hold_for_leader(id, broker) {
                     sending.insert(core);
                 } else if !partition.isr.contains(&broker) && self.hold_for_follower(id, broker) {

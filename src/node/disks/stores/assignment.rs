@@ -122,7 +122,8 @@ impl Stores {
             Layout::Several(shard) => {
                 let is_named = Rc::new(is_named);
                 for (disk, store) in shard.stores() {
-                    let (is_named, disks) = (Rc::clone(&is_named), Arc::clone(&shard.disks));
+                    let is_named = Rc::clone(&is_named);
+                    let disks = Arc::clone(&shard.disks);
                     store.partitions_known(move |topic, at| {
                         is_named(topic, at).and_then(|id| disks.disk_of(id)) == Some(disk)
                     });

@@ -237,7 +237,8 @@ impl WholeLog<'_> {
         local: Result<ReadResult, ReadError>,
         until: Option<Monotonic>,
     ) -> Result<ReadResult, ReadError> {
-        let (id, offset) = (spec.id, request.offset);
+        let id = spec.id;
+        let offset = request.offset;
         let deleted = |start: Offset| {
             let message = format!("offset {offset} is before the log start offset {start}");
             Err(ReadError { offsets: self.end_offsets(), ..ReadError::new(ErrorCode::OffsetOutOfRange, message) })
@@ -366,7 +367,8 @@ impl WholeLog<'_> {
         query: OffsetQuery,
         local: Option<OffsetFound>,
     ) -> Result<(Option<OffsetFound>, Option<Offset>), ReadError> {
-        let (id, local_start) = (spec.id, self.local.load_local_offsets().await?.log_start.0);
+        let id = spec.id;
+        let local_start = self.local.load_local_offsets().await?.log_start.0;
         let at = |manifest: &Manifest, offset: i64| {
             let known = manifest.epochs.epoch_of(Offset(offset)).or(local.map(|found| found.leader_epoch));
             OffsetFound { offset: Offset(offset), timestamp: -1, leader_epoch: known.unwrap_or(spec.leader_epoch) }
@@ -480,7 +482,9 @@ impl Stores {
     pub fn on_high_watermark(&self, hook: HighWatermarkHook) {
         let tiering = Rc::clone(&self.1);
         self.set_up(move |store| {
-            let (tiering, hook, own) = (Rc::clone(&tiering), Rc::clone(&hook), Rc::downgrade(store));
+            let tiering = Rc::clone(&tiering);
+            let hook = Rc::clone(&hook);
+            let own = Rc::downgrade(store);
             store.on_high_watermark(Rc::new(move |id, ends| {
                 let store = if tiering.is_used.get() { own.upgrade() } else { None };
                 hook(id, store.map_or(ends, |store| tiering.whole(&store, id, ends)));
@@ -497,12 +501,14 @@ impl Stores {
 
     /// Replaces the local starts of tiered logs by those of [`WholeLog::end_offsets`].
     pub async fn report_whole_logs(&self, logs: &mut LogsById, pause: &impl AsyncFn()) {
-        let (mut last, mut count) = (None, 0_usize);
+        let mut last = None;
+        let mut count = 0_usize;
         while let Some(id) = logs.after(last).filter(|_| self.1.is_used.get()) {
             if let Some((log, ends)) = logs.get_mut(&id).zip(self.log(id).end_offsets()) {
                 log.log_start = log.log_start.min(ends.log_start.0.unsigned_abs());
             }
-            (last, count) = (Some(id), count + 1);
+            last = Some(id);
+            count += 1;
             if count.is_multiple_of(LOGS_IN_A_STEP) {
                 pause().await;
             }

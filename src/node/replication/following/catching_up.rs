@@ -69,7 +69,8 @@ impl Follower {
     /// Fetches a few partitions at a time on one connection, until none is far behind any more.
     pub(super) async fn catch_up_on(self: &Rc<Self>, fetcher: &Fetcher, connection: &Connection) -> Result<(), End> {
         fetcher.following.borrow_mut().begin();
-        let (mut link, mut version) = (Link::default(), 0);
+        let mut link = Link::default();
+        let mut version = 0;
         while !fetcher.is_empty() && !connection.is_used_up() {
             let joined = fetcher.joined.notified();
             if self.paced_rate(fetcher) == Some(0) {
@@ -87,7 +88,8 @@ impl Follower {
             if std::mem::replace(&mut version, round.version) != round.version {
                 fetcher.following.borrow_mut().begin();
             }
-            let (begun, mut received) = (self.now(), BTreeMap::new());
+            let begun = self.now();
+            let mut received = BTreeMap::new();
             let largest = self.fetch_round(fetcher, connection, round, &mut received).await;
             // Also after a failure: these records are committed.
             self.finish(fetcher, received.into_values().collect());
@@ -120,7 +122,8 @@ impl Follower {
         if link.needs_probe() {
             return Round { requests: 1, version, terms: Terms { max_wait_ms: 0, max_bytes: ONLY_LIGHT, ..terms } };
         }
-        let [bytes, bytes_max] = [terms.max_bytes, self.response_bytes_max()].map(|size| size.unsigned_abs() as usize);
+        let bytes = terms.max_bytes.unsigned_abs() as usize;
+        let bytes_max = self.response_bytes_max().unsigned_abs() as usize;
         let requests = if streams { link.streamed_requests(bytes, bytes_max) } else { link.requests(bytes, bytes_max) };
         // Throttles are checked between rounds.
         if requests == 1 || fetcher.behind.borrow().is_limited() {
@@ -164,7 +167,8 @@ impl Follower {
         let leaders = self.leaders_to_catch_up_with();
         let mut behind = fetcher.behind.borrow_mut();
         let rest = behind.rest_after(took.saturating_sub(round_trip), leaders).saturating_sub(round_trip);
-        let (rest, bytes) = (if streams { Duration::ZERO } else { rest }, behind.take_bytes());
+        let rest = if streams { Duration::ZERO } else { rest };
+        let bytes = behind.take_bytes();
         if behind.is_paced() { rest.max(self.shard.move_pace.copied(bytes, self.shard.runtime.now())) } else { rest }
     }
 
@@ -176,7 +180,8 @@ impl Follower {
     /// Asks the leader for the partitions whose turn it is. Returns how long the throttle holds back others.
     fn take_turns(&self, fetcher: &Fetcher) -> Duration {
         let throttled_for = self.throttles.borrow().fetched.wait(self.now()).min(ASKED_EVERY);
-        let (mut behind, mut following) = (fetcher.behind.borrow_mut(), fetcher.following.borrow_mut());
+        let mut behind = fetcher.behind.borrow_mut();
+        let mut following = fetcher.following.borrow_mut();
         if !throttled_for.is_zero() {
             for id in behind.hold_back() {
                 following.remove(id);
@@ -196,7 +201,8 @@ impl Follower {
     }
 
     fn catch_up_terms(&self, fetcher: &Fetcher) -> Terms {
-        let (all, part) = (self.response_bytes_max(), self.settings.partition_bytes);
+        let all = self.response_bytes_max();
+        let part = self.settings.partition_bytes;
         let paced = self.paced_rate(fetcher).and_then(|rate| i32::try_from(move_rate::response_bytes(rate)).ok());
         let part = part.min(paced.unwrap_or(part));
         Terms {
@@ -285,9 +291,10 @@ impl Follower {
 
     /// Returns who limits the bytes of a partition that this broker fetches: nobody while it is in sync.
     fn throttled(&self, id: PartitionId, leader: LeaderCore) -> Throttled {
-        let (throttles, me) = (self.throttles.borrow(), self.shard.node_id());
-        let (by_leader, by_follower) =
-            (throttles.hold_for_leader(id, leader.broker), throttles.hold_for_follower(id, me));
+        let throttles = self.throttles.borrow();
+        let me = self.shard.node_id();
+        let by_leader = throttles.hold_for_leader(id, leader.broker);
+        let by_follower = throttles.hold_for_follower(id, me);
         // The rate is looked at first: without one, this costs a follower next to nothing.
         let by_balancer = self.shard.move_pace.is_valid(|| self.shard.runtime.now()) && self.is_paced_move(id);
         let throttled = Throttled { by_leader, by_follower, by_balancer };

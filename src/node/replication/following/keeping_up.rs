@@ -165,9 +165,11 @@ impl Follower {
         mut response: ReplicaFetchResponse,
         in_flight: &mut InFlight<'_>,
     ) -> Result<(), End> {
-        let (store, now) = (&self.shard.store, self.shard.runtime.now());
+        let store = &self.shard.store;
+        let now = self.shard.runtime.now();
         let is_light = |news: &ReplicaNews| news.lag_bytes == LIGHT;
-        let (all, committing) = (&response.partitions, in_flight.progress().bytes);
+        let all = &response.partitions;
+        let committing = in_flight.progress().bytes;
         fetcher.told_of_stall.set(all.last().is_some_and(ReplicaNews::is_stall_notice).then_some(now));
         let received = Response {
             bytes: record_bytes(all),
@@ -197,7 +199,8 @@ impl Follower {
         fetcher: &Fetcher,
         response: ReplicaFetchResponse,
     ) -> Result<Option<Commit>, End> {
-        let (bytes, has_news) = (record_bytes(&response.partitions), !response.partitions.is_empty());
+        let bytes = record_bytes(&response.partitions);
+        let has_news = !response.partitions.is_empty();
         let done = self.receive(fetcher, response, LeadingGap::Refuse).await?;
         Ok(has_news.then(|| Commit { done: Box::pin(done), bytes, overtakes: false }))
     }

@@ -50,8 +50,10 @@ impl Leader {
     /// successors have all that was acknowledged. Otherwise returns, after a short time, all replicas that lack records
     /// in the partitions whose successors do.
     pub(crate) async fn hand_over(&self, partitions: &[(PartitionId, BrokerId)]) -> Vec<(PartitionId, BrokerId)> {
-        let (shard, image) = (&self.shard, self.shard.image());
-        let (mut listed, mut awaited) = (HandOvers::new(), Vec::new());
+        let shard = &self.shard;
+        let image = self.shard.image();
+        let mut listed = HandOvers::new();
+        let mut awaited = Vec::new();
         for &(id, successor) in partitions {
             let led =
                 image.partition(id).filter(|partition| partition.leader == shard.node_id() && shard.owns(partition));

@@ -24,7 +24,8 @@ impl Leader {
     /// Returns false if this shard leads a partition, and a replica that can be elected does not fetch it. That replica may
     /// be the new leader.
     pub(crate) fn is_followed(&self, id: PartitionId) -> bool {
-        let (led, now) = (self.led.borrow(), self.now());
+        let led = self.led.borrow();
+        let now = self.now();
         let Some(led) = led.get(&id) else { return true };
         let is_recent = |heard: Duration| now.saturating_sub(heard) <= self.followed_within;
         let fetches = |follower: BrokerId| {
@@ -38,6 +39,7 @@ impl Leader {
 /// Returns true if any replica of a partition can be elected. The file of this node stands for those of the controllers.
 fn elects_uncleanly(shard: &Shard, id: PartitionId) -> bool {
     let unclean = shard.config.flag(DynamicValues::default(), "unclean.leader.election.enable");
-    let (own, image) = (ElectionSettings { unclean, ..ElectionSettings::default() }, shard.image());
+    let own = ElectionSettings { unclean, ..ElectionSettings::default() };
+    let image = shard.image();
     image.topic_by_id(id.topic).is_some_and(|topic| own.of_topic(&image, topic).unclean)
 }

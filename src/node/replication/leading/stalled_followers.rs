@@ -34,7 +34,8 @@ impl Leader {
 
     /// Checks the followers until the node stops.
     pub(crate) async fn watch_followers(self: Rc<Self>) {
-        let (watch, interval) = (&self.follower_watch, self.thresholds.slow() / CHECKS);
+        let watch = &self.follower_watch;
+        let interval = self.thresholds.slow() / CHECKS;
         loop {
             while !watch.is_due.replace(false) {
                 watch.became_due.notified().await;
@@ -48,7 +49,8 @@ impl Leader {
     }
 
     fn check_followers(&self, now: Duration) {
-        let (watch, sessions) = (&self.follower_watch, self.sessions.all());
+        let watch = &self.follower_watch;
+        let sessions = self.sessions.all();
         let timed = |session: &Rc<Serving>| (session.follower.0, *session.acknowledgements.borrow());
         let mut stalled: Vec<Process> = Vec::new();
         for session in sessions.values() {
@@ -96,7 +98,8 @@ impl Leader {
     /// Has the ISR checked at once in the partitions that wait for these followers. Idle partitions keep them until their
     /// next write: a brief stall must not rewrite the metadata of all partitions.
     fn evict(&self, followers: &[BrokerId]) {
-        let (led, mut candidates) = (self.led.borrow(), self.candidates.borrow_mut());
+        let led = self.led.borrow();
+        let mut candidates = self.candidates.borrow_mut();
         let has_one = |id: &PartitionId| {
             led.get(id).is_some_and(|led| followers.iter().any(|follower| led.leading.is_in_sync(*follower)))
         };
