@@ -106,7 +106,9 @@ impl Departures {
                     found.push((id, store.find_leftovers(id, &topic).await));
                 }
             }
-            Step::Remove(held, topic) => store.remove_leftovers(&self.shard.runtime, held, topic).await?,
+            Step::Remove((id, disk, hold), topic) => {
+                store.remove_leftovers(&self.shard.runtime, id, disk, hold, topic).await?
+            }
         }
         Ok(found)
     }

@@ -124,7 +124,7 @@ impl ToLeader {
         let topic =
             TopicProduceData::default().with_name(text(AUDIT_TOPIC).into()).with_partition_data(vec![partition]);
         let produce = ProduceRequest::default().with_acks(-1).with_timeout_ms(WITHIN_MS).with_topic_data(vec![topic]);
-        let response = self.peers.call_as_node(to, "coreline audit", (PRODUCE_VERSION, &produce), 2 * WITHIN).await?;
+        let response = self.peers.call_as_node(to, "coreline audit", PRODUCE_VERSION, &produce, 2 * WITHIN).await?;
         let found = response.responses.first().and_then(|topic| topic.partition_responses.first());
         let found = found.ok_or("its response has no partition")?;
         check_error(found.error_code, found.error_message.as_deref())

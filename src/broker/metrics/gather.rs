@@ -22,7 +22,7 @@ pub async fn gather(shard: &Shard, handlers: HandlerStats, pause: &impl AsyncFn(
     // The newest image each time: the counters of a topic that is created meanwhile must not be dropped.
     let known = |id| shard.image().topic_by_id(id).is_some();
     let leads = |id| shard.image().partition(id).is_some_and(|partition| partition.leader == shard.node_id());
-    let mut survey = shard.store.survey(late_before_ms(shard), (known, leads), pause).await;
+    let mut survey = shard.store.survey(late_before_ms(shard), known, leads, pause).await;
     shard.store.report_whole_logs(&mut survey.logs, pause).await;
     pause().await;
     let counters = shard.runtime.counters();

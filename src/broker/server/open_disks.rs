@@ -36,7 +36,7 @@ pub(super) async fn locate(
     let (config, me) = (&node.config, BrokerId(node.config.node_id));
     let spec = |id| spec_of(config, image, id);
     let shards_change = usize::from(image.shards_of(me)) != ctx.shards;
-    disks::locate(&ctx.runtime, &found, (image, me), (&drain_options(ctx, node), &spec), shards_change).await?;
+    disks::locate(&ctx.runtime, &found, image, me, &drain_options(ctx, node), &spec, shards_change).await?;
     // A node that is back to one directory can be downgraded again.
     let has_several = config.other_dirs().next().is_some() || found.dirs[1..].iter().any(|dir| dir.replicas() > 0);
     controller.directory().note_several_dirs(has_several).await.map_err(|error| {

@@ -91,7 +91,7 @@ async fn open_stores(
     let shards = image.shards_of(me);
     let owned = image.topics().flat_map(|topic| topic.partitions_on(me, ctx.shard.0, shards)).map(|(id, _)| id);
     let thresholds = Thresholds::from_millis(node.config.integer(THRESHOLD_KEY));
-    Ok(Stores::of_several(disks::start(&ctx.runtime, disks, (options, thresholds), &homes, owned).await))
+    Ok(Stores::of_several(disks::start(&ctx.runtime, disks, options, thresholds, &homes, owned).await))
 }
 
 /// Opens the log of a shard with the newest metadata. `ports` are those of the node's listeners.

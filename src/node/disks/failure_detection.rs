@@ -40,7 +40,8 @@ pub(super) struct Comparison {
 pub async fn start(
     rt: &Runtime,
     disks: &Arc<Disks>,
-    (options, thresholds): (StoreOptions, Thresholds),
+    options: StoreOptions,
+    thresholds: Thresholds,
     homes: &[Vec<u16>],
     partitions: impl Iterator<Item = PartitionId>,
 ) -> Rc<ShardDisks> {

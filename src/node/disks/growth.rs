@@ -7,15 +7,21 @@ use std::time::Duration;
 const WINDOW: Duration = Duration::from_secs(3600);
 const WINDOW_MIN: Duration = Duration::from_secs(40);
 
-/// The time and the free bytes of each recent sample.
+#[derive(Debug)]
+struct Sample {
+    at: Duration,
+    free_bytes: u64,
+}
+
+/// The recent samples of a disk's free space.
 #[derive(Debug, Default)]
-pub struct Growth(VecDeque<(Duration, u64)>);
+pub struct Growth(VecDeque<Sample>);
 
 impl Growth {
     /// Adds a sample, and forgets those that have left the window.
     pub fn add(&mut self, now: Duration, free_bytes: u64) {
-        while self.0.pop_front_if(|(at, _)| now.saturating_sub(*at) > WINDOW).is_some() {}
-        self.0.push_back((now, free_bytes));
+        while self.0.pop_front_if(|oldest| now.saturating_sub(oldest.at) > WINDOW).is_some() {}
+        self.0.push_back(Sample { at: now, free_bytes });
     }
 
     /// Returns the time until only `reserve` is free. A single burst is no trend, so the slower half of the window counts.
@@ -23,11 +29,11 @@ impl Growth {
         let first = self.0.front()?;
         let middle = self.0.get(self.0.len() / 2)?;
         let last = self.0.back()?;
-        let rate = |from: &(Duration, u64), to: &(Duration, u64)| {
-            from.1.saturating_sub(to.1) as f64 / to.0.saturating_sub(from.0).as_secs_f64()
+        let rate = |from: &Sample, to: &Sample| {
+            from.free_bytes.saturating_sub(to.free_bytes) as f64 / to.at.saturating_sub(from.at).as_secs_f64()
         };
-        let seconds = last.1.saturating_sub(reserve) as f64 / rate(first, middle).min(rate(middle, last));
-        Duration::try_from_secs_f64(seconds).ok().filter(|_| last.0.saturating_sub(first.0) >= WINDOW_MIN)
+        let seconds = last.free_bytes.saturating_sub(reserve) as f64 / rate(first, middle).min(rate(middle, last));
+        Duration::try_from_secs_f64(seconds).ok().filter(|_| last.at.saturating_sub(first.at) >= WINDOW_MIN)
     }
 }
 

@@ -35,6 +35,14 @@ pub struct Move {
 /// The name of a partition's directory.
 pub(super) type Name = (Arc<str>, i32);
 
+/// What startup has found of the record of placements.
+#[derive(Clone, Copy)]
+pub(super) struct RecordAtStartup {
+    pub(super) exists: bool,
+    /// It lists the disks as they are.
+    pub(super) is_current: bool,
+}
+
 /// All disks of a node, as its shards share them.
 pub struct Disks {
     /// The directories of `log.dirs` in their order, and then the absent ones.
@@ -45,8 +53,7 @@ pub struct Disks {
     busy: Mutex<BTreeMap<(Name, u16), usize>>,
     /// Limits the copies between disks.
     pub(super) move_rate: RateLimiter,
-    /// Whether startup has found a record of placements, and whether that lists the disks as they are.
-    pub(super) record_at_startup: (bool, bool),
+    pub(super) record_at_startup: RecordAtStartup,
     fatal: FatalHandler,
     /// The locks on the directories.
     _locks: Vec<Box<dyn Any + Send + Sync>>,
@@ -79,7 +86,7 @@ impl Disks {
         dirs: Vec<LogDir>,
         placements: Placements,
         locks: Vec<Box<dyn Any + Send + Sync>>,
-        record_at_startup: (bool, bool),
+        record_at_startup: RecordAtStartup,
         fatal: FatalHandler,
     ) -> Arc<Self> {
         Arc::new(Self {

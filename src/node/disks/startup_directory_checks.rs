@@ -3,7 +3,7 @@
 
 use super::create::create_durably;
 use super::log_dir::{LogDir, Trouble, absolute};
-use super::node_disks::Disks;
+use super::node_disks::{Disks, RecordAtStartup};
 use super::placement_records::Placements;
 use super::space::disk_space;
 use crate::fatal::{ExitReason, FatalHandler};
@@ -159,9 +159,9 @@ pub async fn probe(
         });
         *disks = recognized.iter().map(|(disk, _)| disk.clone()).collect();
     });
-    let is_recorded = !known.is_empty();
-    let is_saved = known == placements.with(|disks, _| disks.clone());
-    Ok(Some(Disks::new(dirs, placements, locks, (is_recorded, is_saved), fatal)))
+    let record =
+        RecordAtStartup { exists: !known.is_empty(), is_current: known == placements.with(|disks, _| disks.clone()) };
+    Ok(Some(Disks::new(dirs, placements, locks, record, fatal)))
 }
 
 fn not_locked(dir: &LogDir, error: &IoError) -> Refusal {

@@ -54,12 +54,14 @@ struct Locator<'a> {
 pub async fn locate(
     rt: &Runtime,
     disks: &Arc<Disks>,
-    (image, node): (&ClusterImage, BrokerId),
-    (options, spec_of): (&StoreOptions, &dyn Fn(PartitionId) -> Option<PartitionSpec>),
+    image: &ClusterImage,
+    node: BrokerId,
+    options: &StoreOptions,
+    spec_of: &dyn Fn(PartitionId) -> Option<PartitionSpec>,
     drains_all: bool,
 ) -> Result<(), Refusal> {
     let this = Locator { rt, disks, image, node, options, spec_of };
-    let (is_recorded, is_saved) = disks.record_at_startup;
+    let record = disks.record_at_startup;
     let before = disks.placements.with(|known, entries| {
         entries.retain(|id, _| this.is_here(id));
         known.clone()
@@ -80,7 +82,7 @@ pub async fn locate(
     }
     let listing = this.list(|_| true).await;
     let has_moved =
-        if is_recorded { this.follow_directories(&listing).await? } else { this.record_first(&listing).await? };
+        if record.exists { this.follow_directories(&listing).await? } else { this.record_first(&listing).await? };
     for (id, disk) in old_copies {
         this.settle_old_copy(id, disk).await;
     }
@@ -100,7 +102,7 @@ pub async fn locate(
     {
         tracing::warn!("{}", dir.describe(Trouble::Offline));
     }
-    let is_unchanged = is_saved && !has_moved && disks.placements.with(|known, _| *known == before);
+    let is_unchanged = record.is_current && !has_moved && disks.placements.with(|known, _| *known == before);
     match disks.placements.write_all(rt).await {
         Err(error) if !is_unchanged => {
             Err((ExitReason::DataDirectory, format!("failed to record the disks of this node: {error}")))

@@ -24,7 +24,8 @@ impl Peers {
         &self,
         to: &Endpoint,
         client_id: &str,
-        (version, request): (i16, &Q),
+        version: i16,
+        request: &Q,
         timeout: Duration,
     ) -> Result<Q::Response, String> {
         let request = encode_request(&text(client_id), 0, version, request).map_err(|error| error.to_string())?;

@@ -220,13 +220,17 @@ impl Connection {
         timeout: Duration,
     ) -> impl Future<Output = Result<Q::Response, PeerError>> + use<'_, Q> {
         let sent = self.send(version, request);
-        async move { self.receive::<Q>(version, sent?, timeout).await }
+        async move {
+            let (id, answer) = sent?;
+            self.receive::<Q>(version, id, answer, timeout).await
+        }
     }
 
     async fn receive<Q: Request>(
         &self,
         version: i16,
-        (id, answer): (i32, OneshotReceiver<Bytes>),
+        id: i32,
+        answer: OneshotReceiver<Bytes>,
         timeout: Duration,
     ) -> Result<Q::Response, PeerError> {
         let _watched = Watched { connection: self, id, until: self.runtime.now().plus(timeout) };

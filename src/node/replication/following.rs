@@ -219,7 +219,7 @@ impl Follower {
     /// Notes that an attempt to fetch a partition has failed, unless it is not followed any more.
     fn failed(&self, id: PartitionId, cause: impl std::fmt::Display, next_step: &str) {
         if self.leader_of(id).is_some() {
-            self.setbacks.failed((id, || self.shard.image().partition_name(id)), cause, next_step, self.now());
+            self.setbacks.failed(id, || self.shard.image().partition_name(id), cause, next_step, self.now());
         }
     }
 
@@ -512,7 +512,7 @@ impl Follower {
             if taken > 0 && fetcher.purpose != Purpose::CatchUp {
                 fetcher.following.borrow_mut().put(id, end);
             } else if taken > 0 || news.lag_bytes >= 0 {
-                self.go_on(fetcher, id, end, (taken, lag_bytes));
+                self.go_on(fetcher, id, end, taken, lag_bytes);
             }
         }
     }

@@ -41,7 +41,8 @@ impl CheckedLogs {
     pub(super) async fn check(
         &self,
         shard: &Shard,
-        (id, epoch): (PartitionId, LeaderEpoch),
+        id: PartitionId,
+        epoch: LeaderEpoch,
         removed_end: Offset,
         is_in_sync: impl Fn(&str, i32) -> bool + 'static,
     ) -> Result<(), ReadError> {
@@ -88,7 +89,8 @@ async fn stop_being_a_candidate(shard: &Shard, id: PartitionId) -> Result<(), Re
 /// Adds the leader's removed end to the news of a follower whose log ends before it. Call this after the records were read.
 pub(super) async fn tell_removed_end(
     shard: &Shard,
-    (id, follower_end): (PartitionId, Offset),
+    id: PartitionId,
+    follower_end: Offset,
     news: &mut ReplicaNews,
 ) -> Result<(), ReadError> {
     let removed_end = shard.store.log(id).removed_end().await?;

@@ -353,7 +353,7 @@ impl Server {
             let mut found = news_of(id, position);
             let mut read = self.shard.store.log(id).read(request).await;
             if read.as_ref().is_ok_and(|read| self.may_miss_tombstones(serving, id, position, read)) {
-                read = Box::pin(tell_removed_end(&self.shard, (id, Offset(position.end)), &mut found)).await.and(read);
+                read = Box::pin(tell_removed_end(&self.shard, id, Offset(position.end), &mut found)).await.and(read);
             }
             let (records, end) = match read {
                 Ok(read) if read.records.is_empty() && (read.available > 0 || read.behind) => {

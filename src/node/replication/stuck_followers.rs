@@ -52,7 +52,8 @@ impl Setbacks {
     /// Notes that an attempt to fetch a partition has failed. `name` returns the name of the partition.
     pub(super) fn failed(
         &self,
-        (id, name): (PartitionId, impl FnOnce() -> String),
+        id: PartitionId,
+        name: impl FnOnce() -> String,
         cause: impl Display,
         next_step: &str,
         now: Duration,
@@ -75,7 +76,7 @@ impl Setbacks {
     }
 
     /// Notes how many bytes a partition that is far behind lacks after a response with records.
-    pub(super) fn lags(&self, (id, name): (PartitionId, impl FnOnce() -> String), bytes: u64, now: Duration) {
+    pub(super) fn lags(&self, id: PartitionId, name: impl FnOnce() -> String, bytes: u64, now: Duration) {
         let mut lags = self.lags.borrow_mut();
         let lag = lags.entry(id).or_insert_with(|| Lag { job: self.track(name()), bytes, at: now });
         if now < lag.at + COMPARED_EVERY {
@@ -145,12 +146,12 @@ mod tests {
         jobs.stuck().into_iter().map(|stuck| format!("{}: {}", stuck.subject, stuck.cause)).collect()
     }
 
-    fn partition() -> (PartitionId, impl FnOnce() -> String) {
-        (PartitionId::default(), || "orders-0".to_owned())
+    fn name() -> String {
+        "orders-0".to_owned()
     }
 
     fn fail(setbacks: &Setbacks, now: u64) {
-        setbacks.failed(partition(), "the disk is full", "free space", Duration::from_secs(now));
+        setbacks.failed(PartitionId::default(), name, "the disk is full", "free space", Duration::from_secs(now));
     }
 
     #[test]
@@ -175,7 +176,7 @@ mod tests {
         let with_trend = |trend: i64| {
             stuck_after(|setbacks, now| {
                 let bytes = (10_000 - now % 5 * 100).saturating_add_signed(trend * now as i64);
-                setbacks.lags(partition(), bytes, Duration::from_secs(now));
+                setbacks.lags(PartitionId::default(), name, bytes, Duration::from_secs(now));
             })
         };
         assert_eq!(with_trend(-1), [""; 0]);
@@ -185,7 +186,7 @@ mod tests {
     #[test]
     fn a_follower_that_catches_up_after_each_burst_is_not_stuck() {
         let bursts = |setbacks: &Setbacks, now: u64| match now % 20 {
-            0 => setbacks.lags(partition(), 1000 + now, Duration::from_secs(now)),
+            0 => setbacks.lags(PartitionId::default(), name, 1000 + now, Duration::from_secs(now)),
             _ => setbacks.caught_up(PartitionId::default()),
         };
         assert_eq!(stuck_after(bursts), [""; 0]);

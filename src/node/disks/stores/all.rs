@@ -88,7 +88,8 @@ impl Stores {
     pub async fn survey(
         &self,
         late_before_ms: i64,
-        (known, leads): (impl Fn(TopicId) -> bool, impl Fn(PartitionId) -> bool),
+        known: impl Fn(TopicId) -> bool,
+        leads: impl Fn(PartitionId) -> bool,
         pause: &impl AsyncFn(),
     ) -> Survey {
         let shard = match &self.0 {

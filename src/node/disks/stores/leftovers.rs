@@ -70,7 +70,9 @@ impl Stores {
     pub async fn remove_leftovers(
         &self,
         rt: &Runtime,
-        (id, disk, hold): (PartitionId, u16, Arc<LoadHold>),
+        id: PartitionId,
+        disk: u16,
+        hold: Arc<LoadHold>,
         topic: Option<Arc<str>>,
     ) -> Result<(), String> {
         let Some((_, store)) = self.by_disk().into_iter().find(|(own, _)| *own == disk) else { return Ok(()) };

@@ -233,13 +233,7 @@ impl Follower {
 
     /// Goes on with a partition after an answer that had this many bytes of it, and left others: on the connection that
     /// suits how far it is behind.
-    pub(super) fn go_on(
-        self: &Rc<Self>,
-        fetcher: &Fetcher,
-        id: PartitionId,
-        end: LogEnd,
-        (taken, lag_bytes): (u64, u64),
-    ) {
+    pub(super) fn go_on(self: &Rc<Self>, fetcher: &Fetcher, id: PartitionId, end: LogEnd, taken: u64, lag_bytes: u64) {
         let throttled = self.throttled(id, fetcher.leader);
         if throttled.by_follower {
             self.throttles.borrow().fetched.book(self.now(), taken);
@@ -261,7 +255,7 @@ impl Follower {
             self.keep_up(id, from, end);
         } else {
             if taken > 0 {
-                self.setbacks.lags((id, || self.shard.image().partition_name(id)), lag_bytes, self.now());
+                self.setbacks.lags(id, || self.shard.image().partition_name(id), lag_bytes, self.now());
             }
             self.catch_up(id, from, self.behind(id, fetcher.leader, end, lag_bytes));
         }

@@ -124,7 +124,7 @@ impl Follower {
                 self.truncations.truncate_if_allowed(&self.shard, id, epoch, divergence, refused).await
             }
             Alignment::CheckRemovedEnd(removed_end) => {
-                self.checked_logs.check(&self.shard, (id, epoch), removed_end, is_in_sync_again(&self.shard)).await
+                self.checked_logs.check(&self.shard, id, epoch, removed_end, is_in_sync_again(&self.shard)).await
             }
             Alignment::FollowLogStart(log_start) => follow_log_start(&self.shard, id, epoch, log_start).await,
             Alignment::TakeOverProducers { log_start, snapshot } => {
