@@ -29,8 +29,8 @@ const READ_BYTES: usize = 16 << 10;
 /// A request that was sent, by its correlation id.
 type Waiting = (i32, OneshotSender<Bytes>);
 
-struct Shared<S> {
-    stream: S,
+struct Shared {
+    stream: Transport<Socket>,
     /// Requests that wait for an earlier one to be written.
     out: RefCell<VecDeque<Bytes>>,
     /// True while [`write()`] runs.
@@ -51,7 +51,7 @@ struct Shared<S> {
     refusal: RefCell<Option<String>>,
 }
 
-impl<S: Stream> Shared<S> {
+impl Shared {
     fn close(&self) {
         if !self.closed.replace(true) {
             self.stream.shutdown();
@@ -91,7 +91,7 @@ impl<S: Stream> Shared<S> {
 /// An open connection. Dropping it closes it, even if calls wait for answers.
 pub struct Connection {
     runtime: Runtime,
-    shared: Rc<Shared<Transport<Socket>>>,
+    shared: Rc<Shared>,
     client_id: StrBytes,
     group: TaskGroup,
     /// When another connection should take the place of this one; `None` for never.
@@ -320,7 +320,7 @@ impl Drop for Watched<'_> {
 }
 
 /// Writes requests until none is left.
-async fn write<S: Stream>(shared: Rc<Shared<S>>) {
+async fn write(shared: Rc<Shared>) {
     while !shared.closed.get() && !shared.out.borrow().is_empty() {
         let mut parts = shared.out.take();
         if shared.stream.write_all(&mut parts).await.is_err() {
@@ -330,7 +330,7 @@ async fn write<S: Stream>(shared: Rc<Shared<S>>) {
     shared.is_writing.set(false);
 }
 
-async fn read(runtime: Runtime, shared: Rc<Shared<Transport<Socket>>>, security: Rc<Outgoing>) {
+async fn read(runtime: Runtime, shared: Rc<Shared>, security: Rc<Outgoing>) {
     let mut buffer = BytesMut::new();
     let mut has_answered = false;
     while !shared.closed.get() {

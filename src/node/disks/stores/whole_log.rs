@@ -30,17 +30,12 @@ const FETCH_WITHIN: Duration = Duration::from_millis(100);
 const LOGS_IN_A_STEP: usize = 32;
 
 /// The tiered storage of a shard.
+#[derive(Default)]
 pub(super) struct Tiering {
     /// True once any partition was tiered. Until then, a request pays one comparison.
     is_used: Cell<bool>,
     /// Set at startup; `None` if the node has no object store.
     tiers: OnceCell<Option<(Rc<Tiers>, Runtime)>>,
-}
-
-impl Default for Tiering {
-    fn default() -> Self {
-        Self { is_used: Cell::new(false), tiers: OnceCell::new() }
-    }
 }
 
 impl Tiering {
