@@ -13,7 +13,7 @@
 
 use super::copy::{Copier, FutureReplica, Pace, remove_directory, set_stray_aside};
 use super::move_progress::{MoveProgress, Obstacle};
-use super::node_disks::{Busy, Move};
+use super::node_disks::{Move, NameReservation};
 use super::shard_disks::{ShardDisks, Switch};
 use coreline_cluster::disks::placement_file::Placement;
 use coreline_formats::error_code::ErrorCode;
@@ -37,14 +37,14 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 /// Why an attempt ends without a move.
 #[derive(Debug)]
-enum Stop {
+enum MoveError {
     /// The request stays, and the copy begins again if it is still for this shard.
     Later(String),
     /// The request is dropped.
     Failed(String),
 }
 
-impl From<ReadError> for Stop {
+impl From<ReadError> for MoveError {
     fn from(error: ReadError) -> Self {
         match error.code {
             ErrorCode::KafkaStorageError => Self::Failed(error.message),
@@ -93,12 +93,12 @@ impl ShardDisks {
                     tracing::info!("moved the replica {name} to {dir}");
                     progress.ends();
                 }
-                Err(Stop::Later(why)) => {
+                Err(MoveError::Later(why)) => {
                     tracing::debug!("the move of {name} to {dir} is interrupted: {why}");
                     progress.is_interrupted(&why);
                     self.rt.sleep(PAUSE).await;
                 }
-                Err(Stop::Failed(why)) => {
+                Err(MoveError::Failed(why)) => {
                     tracing::warn!("failed to move the replica {name} to {dir}; it stays where it is: {why}");
                     self.disks.end_move(id, to);
                     progress.ends();
@@ -114,8 +114,8 @@ impl ShardDisks {
         self.moves.get().expect("moves begin when the shard serves")
     }
 
-    async fn attempt(self: &Rc<Self>, id: PartitionId, name: String, from: u16, to: u16) -> Result<(), Stop> {
-        let unusable = |disk| Stop::Failed(format!("{} cannot be used", self.disks.dir(disk).name));
+    async fn attempt(self: &Rc<Self>, id: PartitionId, name: String, from: u16, to: u16) -> Result<(), MoveError> {
+        let unusable = |disk| MoveError::Failed(format!("{} cannot be used", self.disks.dir(disk).name));
         let destination = self.store_on(to).await.ok_or_else(|| unusable(to))?;
         let source = self.live(from).ok_or_else(|| unusable(from))?;
         let number = self.disks.placements.next_number();
@@ -173,36 +173,36 @@ impl Attempt<'_> {
     }
 
     /// Waits for work on a disk, unless that goes offline.
-    async fn on<T>(&self, disk: u16, work: impl Future<Output = T>) -> Result<T, Stop> {
+    async fn on<T>(&self, disk: u16, work: impl Future<Output = T>) -> Result<T, MoveError> {
         Ok(self.shard.slot(disk).alarm.watch(Patience::UntilOffline, Box::pin(work).as_mut()).await?)
     }
 
-    async fn on_both<T>(&self, work: impl Future<Output = T>) -> Result<T, Stop> {
+    async fn on_both<T>(&self, work: impl Future<Output = T>) -> Result<T, MoveError> {
         self.on(self.from, self.on(self.to.disk, work)).await?
     }
 
     /// Decides what a failed copy means. The destination goes offline if its device has failed.
-    fn stop(&self, error: &IoError) -> Stop {
+    fn stop(&self, error: &IoError) -> MoveError {
         let root = &self.shard.disks.dir(self.to.disk).path;
         if error.kind == IoErrorKind::Device && error.path.as_ref().is_some_and(|path| path.starts_with(root)) {
             self.shard.fail(self.to.disk, &error.to_string());
         }
         match error.kind {
             // The log was truncated meanwhile, or the move was cancelled.
-            IoErrorKind::Other if error.cause.raw_os_error().is_none() => Stop::Later(error.to_string()),
-            IoErrorKind::NotFound => Stop::Later(error.to_string()),
-            _ => Stop::Failed(error.to_string()),
+            IoErrorKind::Other if error.cause.raw_os_error().is_none() => MoveError::Later(error.to_string()),
+            IoErrorKind::NotFound => MoveError::Later(error.to_string()),
+            _ => MoveError::Failed(error.to_string()),
         }
     }
 
-    async fn run(&self) -> Result<(), Stop> {
+    async fn run(&self) -> Result<(), MoveError> {
         let rt = &self.shard.rt;
         let disks = &self.shard.disks;
         let size = self.on(self.from, self.source.log(self.id).size()).await??;
         let free = disks.dir(self.to.disk).space().unwrap_or_default().free_bytes;
         // A part stays free: on a full disk, all partitions would refuse writes.
         if size > free / 10 * 9 {
-            return Err(Stop::Failed(format!("it has {size} bytes, and {free} are free there")));
+            return Err(MoveError::Failed(format!("it has {size} bytes, and {free} are free there")));
         }
         self.on(self.to.disk, self.future.create(rt)).await?.map_err(|error| self.stop(&error))?;
         self.on(self.to.disk, self.destination.prepare_arrival(self.id)).await?;
@@ -211,7 +211,7 @@ impl Attempt<'_> {
         loop {
             let flushed = self.on(self.from, self.source.flushed_segments(self.id)).await??;
             if !self.is_wanted() || version.is_some_and(|version| version != flushed.version) {
-                return Err(Stop::Later("the log or the request has changed".to_owned()));
+                return Err(MoveError::Later("the log or the request has changed".to_owned()));
             }
             // The first pass is made in any case, so that the throttle holds for small replicas, too.
             let missing_bytes = copier.missing_bytes(&flushed);
@@ -271,7 +271,7 @@ impl Attempt<'_> {
     }
 
     /// If the partition is deleted during the switch, no successor gets its name on either disk before the end.
-    fn reserve_names(&self, spec: &PartitionSpec) -> [Busy; 2] {
+    fn reserve_names(&self, spec: &PartitionSpec) -> [NameReservation; 2] {
         [self.from, self.to.disk].map(|disk| self.shard.disks.reserve_name(&ShardDisks::name_of(spec), disk))
     }
 
@@ -281,7 +281,7 @@ impl Attempt<'_> {
     }
 
     /// Steps 3 to 6.
-    async fn switch(&self, copier: Copier, version: u64) -> Result<(), Stop> {
+    async fn switch(&self, copier: Copier, version: u64) -> Result<(), MoveError> {
         let shard = self.shard;
         let rt = &self.shard.rt;
         let _busy = self.reserve_names(&self.destination.spec(self.id).expect("it is held"));
@@ -291,14 +291,14 @@ impl Attempt<'_> {
             refused => {
                 self.switch_back(None).await;
                 return Err(match refused? {
-                    Err(error @ StoreError::Unsettled(_)) => Stop::Later(error.to_string()),
-                    other => Stop::Failed(other.err().map(|error| error.to_string()).unwrap_or_default()),
+                    Err(error @ StoreError::Unsettled(_)) => MoveError::Later(error.to_string()),
+                    other => MoveError::Failed(other.err().map(|error| error.to_string()).unwrap_or_default()),
                 });
             }
         };
         if departed.version != version {
             self.switch_back(Some(&departed)).await;
-            return Err(Stop::Later("the log has changed".to_owned()));
+            return Err(MoveError::Later("the log has changed".to_owned()));
         }
         self.destination.expect_arrival(&departed);
         // A task of its own: if the clients cannot wait for it, it still must end before another attempt begins.
@@ -306,13 +306,13 @@ impl Attempt<'_> {
         let finished = within(rt, COPIED_WITHIN, self.on_both(finishing.as_mut())).await;
         let stop = match finished {
             Some(Ok(Ok(()))) if self.record().await => return self.complete(&departed).await,
-            Some(Ok(Ok(()))) => Stop::Later("the placement was not recorded".to_owned()),
+            Some(Ok(Ok(()))) => MoveError::Later("the placement was not recorded".to_owned()),
             Some(Ok(Err(error))) => self.stop(&error),
             Some(Err(stop)) => stop,
             None => {
                 self.switch_back(Some(&departed)).await;
                 drop(self.on_both(finishing).await);
-                return Err(Stop::Later("the last bytes took too long".to_owned()));
+                return Err(MoveError::Later("the last bytes took too long".to_owned()));
             }
         };
         self.switch_back(Some(&departed)).await;
@@ -341,7 +341,7 @@ impl Attempt<'_> {
     }
 
     /// Steps 5 and 6.
-    async fn complete(&self, departed: &Departed) -> Result<(), Stop> {
+    async fn complete(&self, departed: &Departed) -> Result<(), MoveError> {
         let shard = self.shard;
         let rt = &self.shard.rt;
         let root = &shard.disks.dir(self.to.disk).path;

@@ -33,7 +33,7 @@ pub struct Move {
 }
 
 /// The name of a partition's directory.
-pub(super) type Name = (Arc<str>, i32);
+pub(super) type DirectoryName = (Arc<str>, i32);
 
 /// What startup has found of the record of placements.
 #[derive(Clone, Copy)]
@@ -50,7 +50,7 @@ pub struct Disks {
     pub(super) placements: Placements,
     moves: Mutex<BTreeMap<PartitionId, Move>>,
     /// Directories that are being removed or renamed, with their disks. No replica may get such a name meanwhile.
-    busy: Mutex<BTreeMap<(Name, u16), usize>>,
+    busy: Mutex<BTreeMap<(DirectoryName, u16), usize>>,
     /// Limits the copies between disks.
     pub(super) move_rate: RateLimiter,
     pub(super) record_at_startup: RecordAtStartup,
@@ -70,9 +70,9 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// Reserves the name of a directory on a disk until it is dropped.
-pub(super) struct Busy(Arc<Disks>, (Name, u16));
+pub(super) struct NameReservation(Arc<Disks>, (DirectoryName, u16));
 
-impl Drop for Busy {
+impl Drop for NameReservation {
     fn drop(&mut self) {
         let mut busy = locked(&self.0.busy);
         if let Some(count) = busy.remove(&self.1).filter(|count| *count > 1) {
@@ -175,7 +175,7 @@ impl Disks {
     }
 
     /// Chooses the disk for a new replica, and counts it there at once: other shards choose at the same time.
-    pub(super) fn choose(&self, id: PartitionId, name: &Name, homes: &[u16], now: Monotonic) -> Option<u16> {
+    pub(super) fn choose(&self, id: PartitionId, name: &DirectoryName, homes: &[u16], now: Monotonic) -> Option<u16> {
         let busy = locked(&self.busy);
         let is_usable = |(disk, dir): &(u16, &LogDir)| {
             dir.trouble(now) != Some(Trouble::Hung) && !busy.contains_key(&(name.clone(), *disk))
@@ -240,12 +240,12 @@ impl Disks {
         locked(&self.moves).remove(&id);
     }
 
-    pub(super) fn reserve_name(self: &Arc<Self>, name: &Name, disk: u16) -> Busy {
+    pub(super) fn reserve_name(self: &Arc<Self>, name: &DirectoryName, disk: u16) -> NameReservation {
         *locked(&self.busy).entry((name.clone(), disk)).or_default() += 1;
-        Busy(Arc::clone(self), (name.clone(), disk))
+        NameReservation(Arc::clone(self), (name.clone(), disk))
     }
 
-    pub(super) fn is_busy(&self, name: &Name, disk: u16) -> bool {
+    pub(super) fn is_busy(&self, name: &DirectoryName, disk: u16) -> bool {
         locked(&self.busy).contains_key(&(name.clone(), disk))
     }
 

@@ -19,11 +19,11 @@ const FILES_MAX: usize = 64;
 #[derive(Debug)]
 pub(super) struct Placements {
     dir: PathBuf,
-    state: Mutex<State>,
+    state: Mutex<PlacementsOnDisk>,
 }
 
 #[derive(Debug)]
-struct State {
+struct PlacementsOnDisk {
     recorded: PlacementFile,
     /// The numbers of the files whose entries are in `recorded`, unless newer ones have replaced them.
     files: Vec<u64>,
@@ -54,10 +54,10 @@ impl Placements {
         }
         let mut recorded = PlacementFile::merge(all);
         recorded.number = files.iter().copied().fold(recorded.number, u64::max);
-        Ok(Self { dir, state: Mutex::new(State { recorded, files }) })
+        Ok(Self { dir, state: Mutex::new(PlacementsOnDisk { recorded, files }) })
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, PlacementsOnDisk> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -5,7 +5,7 @@
 
 use super::failure_detection::Comparison;
 use super::move_progress::MoveProgress;
-use super::node_disks::{Disks, Name};
+use super::node_disks::{DirectoryName, Disks};
 use crate::fatal::ExitReason;
 use coreline_cluster::disks::recognition::Presence;
 use coreline_formats::error_code::ErrorCode;
@@ -319,7 +319,7 @@ impl ShardDisks {
         self.stores().map(|(disk, _)| (disk, self.slot(disk).alarm.trouble()))
     }
 
-    pub(super) fn name_of(spec: &PartitionSpec) -> Name {
+    pub(super) fn name_of(spec: &PartitionSpec) -> DirectoryName {
         (Arc::clone(&spec.topic), spec.id.index.0)
     }
 }

@@ -20,13 +20,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The addresses of a host, with port 0; or why there are none.
-type Found = Result<Vec<SocketAddr>, String>;
+type LookupResult = Result<Vec<SocketAddr>, String>;
 
 /// What is known of a name.
 #[derive(Debug)]
 enum Lookup {
     /// It is being looked up for those who wait.
-    Running(Vec<Sender<Found>>),
+    Running(Vec<Sender<LookupResult>>),
     /// Its addresses, and until when they count.
     Done(Vec<SocketAddr>, Instant),
 }
@@ -55,11 +55,11 @@ impl NameLookups {
     ///
     /// # Errors
     /// The name is unknown, or no name server has answered.
-    pub(super) async fn find(&self, host: &str) -> Found {
+    pub(super) async fn find(&self, host: &str) -> LookupResult {
         self.find_by(host, look_up).await
     }
 
-    async fn find_by(&self, host: &str, look_up: impl FnOnce(&str) -> Found + Send + 'static) -> Found {
+    async fn find_by(&self, host: &str, look_up: impl FnOnce(&str) -> LookupResult + Send + 'static) -> LookupResult {
         let (answer, answered) = bounded(1);
         if self.must_begin(host, answer) {
             let lookups = Arc::clone(&self.lookups);
@@ -75,7 +75,7 @@ impl NameLookups {
 
     /// Has somebody wait for the addresses of a host, or gives them at once. Returns true if the caller must begin to look
     /// them up.
-    fn must_begin(&self, host: &str, answer: Sender<Found>) -> bool {
+    fn must_begin(&self, host: &str, answer: Sender<LookupResult>) -> bool {
         let mut lookups = lock(&self.lookups);
         match lookups.get_mut(host) {
             Some(Lookup::Running(waiting)) => {
@@ -94,13 +94,13 @@ impl NameLookups {
     }
 }
 
-fn look_up(host: &str) -> Found {
+fn look_up(host: &str) -> LookupResult {
     let found = (host, 0).to_socket_addrs().map_err(|error| error.to_string())?;
     Ok(found.collect())
 }
 
 /// Tells all who wait what a lookup has found, which has taken this long. An error does not count for others.
-fn conclude(lookups: &Lookups, host: String, found: &Found, took: Duration) {
+fn conclude(lookups: &Lookups, host: String, found: &LookupResult, took: Duration) {
     let before = match found {
         Ok(addresses) => lock(lookups).insert(host, Lookup::Done(addresses.clone(), Instant::now() + took)),
         Err(_) => lock(lookups).remove(&host),

@@ -12,10 +12,10 @@ mod keeping_up;
 mod states;
 
 use super::common::{FetchSettings, LeaderCore, spawn};
-use super::full_disk_leaves_isr::WithoutRoom;
+use super::full_disk_leaves_isr::FullDiskReplicas;
 use super::guarded_truncation::{TruncationGuard, follow_log_start};
 use super::removed_tombstones::CheckedLogs;
-use super::stuck_followers::{self, Setbacks, next_step_here};
+use super::stuck_followers::{self, StuckFollowers, next_step_here};
 use super::throttles::Throttles;
 use crate::Shard;
 use crate::peers::{Connection, PeerError};
@@ -109,7 +109,7 @@ impl Fetcher {
 /// One partition of a response.
 struct Received {
     id: PartitionId,
-    news: ReplicaNews,
+    fetched: ReplicaNews,
     /// The bytes of its records.
     taken: u64,
     /// The end of its records and the leader epoch of the last one, or why they are not committed. `None` without records.
@@ -118,7 +118,7 @@ struct Received {
 
 /// What a request asks for besides the partitions. The fields are those of [`ReplicaFetchRequest`].
 #[derive(Clone, Copy)]
-struct Terms {
+struct RequestOptions {
     session: i32,
     max_wait_ms: i32,
     max_bytes: i32,
@@ -126,7 +126,7 @@ struct Terms {
 }
 
 /// Why a connection ends.
-enum End {
+enum Disconnect {
     /// It has moved to the right core of the leader: the session begins there.
     Moved,
     /// The leader does not let this broker take part in the cluster.
@@ -135,7 +135,7 @@ enum End {
     Failed(String),
 }
 
-impl From<PeerError> for End {
+impl From<PeerError> for Disconnect {
     fn from(error: PeerError) -> Self {
         Self::Failed(error.to_string())
     }
@@ -146,7 +146,7 @@ pub(super) struct Follower {
     shard: Rc<Shard>,
     settings: FetchSettings,
     throttles: Rc<RefCell<Throttles>>,
-    without_room: Rc<WithoutRoom>,
+    full_disk_replicas: Rc<FullDiskReplicas>,
     followed: RefCell<FollowedPartitions>,
     fetchers: RefCell<BTreeMap<(LeaderCore, Purpose), Rc<Fetcher>>>,
     /// The number of open connections to leaders.
@@ -155,7 +155,7 @@ pub(super) struct Follower {
     moving_starts: RefCell<BTreeSet<PartitionId>>,
     truncations: Rc<TruncationGuard>,
     checked_logs: CheckedLogs,
-    setbacks: Setbacks,
+    stuck_followers: StuckFollowers,
     /// The longest time between a fetch and its response, if both brokers are healthy.
     silence_max: Duration,
     /// Each request has the [`SHUTDOWN_NOTICE`].
@@ -166,7 +166,7 @@ impl Follower {
     pub(super) fn new(
         shard: &Rc<Shard>,
         throttles: &Rc<RefCell<Throttles>>,
-        without_room: &Rc<WithoutRoom>,
+        full_disk_replicas: &Rc<FullDiskReplicas>,
         truncations: Rc<TruncationGuard>,
         silence_max: Duration,
     ) -> Rc<Self> {
@@ -174,14 +174,14 @@ impl Follower {
             shard: Rc::clone(shard),
             settings: FetchSettings::of(shard),
             throttles: Rc::clone(throttles),
-            without_room: Rc::clone(without_room),
+            full_disk_replicas: Rc::clone(full_disk_replicas),
             followed: RefCell::default(),
             fetchers: RefCell::default(),
             fetch_connections: Cell::default(),
             moving_starts: RefCell::default(),
             truncations,
             checked_logs: CheckedLogs::default(),
-            setbacks: Setbacks::new(shard.jobs.clone()),
+            stuck_followers: StuckFollowers::new(shard.jobs.clone()),
             silence_max,
             is_leaving: Cell::new(false),
         })
@@ -219,14 +219,14 @@ impl Follower {
     /// Notes that an attempt to fetch a partition has failed, unless it is not followed any more.
     fn failed(&self, id: PartitionId, cause: impl std::fmt::Display, next_step: &str) {
         if self.leader_of(id).is_some() {
-            self.setbacks.failed(id, || self.shard.image().partition_name(id), cause, next_step, self.now());
+            self.stuck_followers.failed(id, || self.shard.image().partition_name(id), cause, next_step, self.now());
         }
     }
 
-    pub(super) async fn expire_setbacks(self: Rc<Self>) {
+    pub(super) async fn expire_jobs(self: Rc<Self>) {
         loop {
-            let added = self.setbacks.added.notified();
-            if !self.setbacks.expire(self.now()) {
+            let added = self.stuck_followers.added.notified();
+            if !self.stuck_followers.expire(self.now()) {
                 added.await;
             }
             self.shard.runtime.sleep(stuck_followers::COMPARED_EVERY).await;
@@ -268,7 +268,7 @@ impl Follower {
     pub(super) fn stop_following(&self, id: PartitionId) {
         if self.remove(id) {
             self.checked_logs.forget(id);
-            self.setbacks.forget(id);
+            self.stuck_followers.forget(id);
         }
     }
 
@@ -322,17 +322,17 @@ impl Follower {
                     self.fetch_connections.set(self.fetch_connections.get() - 1);
                     ended
                 }
-                Err(error) => Err(End::from(error)),
+                Err(error) => Err(Disconnect::from(error)),
             };
             match ended {
-                Err(End::Failed(why)) => {
+                Err(Disconnect::Failed(why)) => {
                     tracing::debug!(leader = %fetcher.leader.broker, "the connection to a leader has ended: {why}");
                     let next_step =
                         "check that the leader runs, and that this broker reaches its inter-broker listener";
                     fetcher.connecting.waits_for(format_args!("the connection to the leader fails: {why}"), next_step);
                     runtime.sleep(self.reconnect_pause()).await;
                 }
-                Err(End::Refused) => {
+                Err(Disconnect::Refused) => {
                     let next_step = "grant the principal of this broker ClusterAction on the cluster";
                     fetcher.connecting.waits_for("the leader rejects this broker as unauthorized", next_step);
                     if !std::mem::replace(&mut is_refused, true) {
@@ -344,7 +344,7 @@ impl Follower {
                     }
                     runtime.sleep(self.reconnect_pause()).await;
                 }
-                Ok(()) | Err(End::Moved) => is_refused = false,
+                Ok(()) | Err(Disconnect::Moved) => is_refused = false,
             }
         }
     }
@@ -367,8 +367,8 @@ impl Follower {
         self.settings.partition_bytes.unsigned_abs()
     }
 
-    fn keep_up_terms(&self, max_bytes: i32) -> Terms {
-        Terms {
+    fn keep_up_options(&self, max_bytes: i32) -> RequestOptions {
+        RequestOptions {
             session: self.shard.id.0.into(),
             max_wait_ms: self.settings.wait_ms,
             max_bytes,
@@ -382,9 +382,9 @@ impl Follower {
         fetcher: &Fetcher,
         connection: &'a Connection,
         version: i16,
-        terms: Terms,
-    ) -> impl Future<Output = Result<ReplicaFetchResponse, End>> + use<'a> {
-        let Terms { session, max_wait_ms, max_bytes, lag_bytes_max } = terms;
+        options: RequestOptions,
+    ) -> impl Future<Output = Result<ReplicaFetchResponse, Disconnect>> + use<'a> {
+        let RequestOptions { session, max_wait_ms, max_bytes, lag_bytes_max } = options;
         let Changes { number, positions, dropped } = fetcher.following.borrow_mut().next_request();
         let position = |(id, end): (PartitionId, LogEnd)| Position {
             topic: id.topic.0,
@@ -409,7 +409,7 @@ impl Follower {
         };
         let within = Duration::from_millis(request.max_wait_ms.unsigned_abs().into()) + ANSWER_WITHIN;
         let answer = connection.call(version, &request, within);
-        async move { answer.await.map_err(End::from) }
+        async move { answer.await.map_err(Disconnect::from) }
     }
 
     /// Adds what a leader has sent to the logs. Returns the future of its commit, whose result [`Self::finish`] takes.
@@ -418,63 +418,66 @@ impl Follower {
         fetcher: &Fetcher,
         response: ReplicaFetchResponse,
         gap: LeadingGap,
-    ) -> Result<impl Future<Output = Vec<Received>> + use<>, End> {
+    ) -> Result<impl Future<Output = Vec<Received>> + use<>, Disconnect> {
         if response.error_code == ErrorCode::NotCoordinator.code() {
-            return Err(End::Moved);
+            return Err(Disconnect::Moved);
         }
         if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
-            return Err(End::Refused);
+            return Err(Disconnect::Refused);
         }
         if response.error_code != 0 {
-            return Err(End::Failed(format!("the leader returned error {}", response.error_code)));
+            return Err(Disconnect::Failed(format!("the leader returned error {}", response.error_code)));
         }
         fetcher.connecting.idle();
         let mut commits = Vec::with_capacity(response.partitions.len());
         let mut work = 0;
-        let is_kept = batch_memory::is_worth_keeping(response.partitions.iter().map(|news| &news.records[..]));
-        for news in response.partitions {
+        let is_kept = batch_memory::is_worth_keeping(response.partitions.iter().map(|fetched| &fetched.records[..]));
+        for fetched in response.partitions {
             if work >= UNINTERRUPTED_BYTES {
                 work = 0;
                 self.shard.runtime.yield_if_due().await;
             }
-            work += news.records.len() + PARTITION_BYTES;
-            let id = PartitionId { topic: TopicId(news.topic), index: PartitionIndex(news.index) };
-            let epoch = LeaderEpoch(news.leader_epoch);
+            work += fetched.records.len() + PARTITION_BYTES;
+            let id = PartitionId { topic: TopicId(fetched.topic), index: PartitionIndex(fetched.index) };
+            let epoch = LeaderEpoch(fetched.leader_epoch);
             if fetcher.position(id, epoch).is_none() {
-                self.tell_again(id, fetcher.leader);
+                self.resend_position(id, fetcher.leader);
                 continue;
             }
-            if news.error_code != 0 || news.diverged_end >= 0 {
-                if let Some(code) = ErrorCode::from_code(news.error_code).filter(|code| *code != ErrorCode::None) {
+            if fetched.error_code != 0 || fetched.diverged_end >= 0 {
+                if let Some(code) = ErrorCode::from_code(fetched.error_code).filter(|code| *code != ErrorCode::None) {
                     let cause = format_args!("the leader, broker {}, responds with {code}", fetcher.leader.broker);
                     self.failed(id, cause, "check the log and the disk of that broker");
                 }
-                self.start_aligning(fetcher, id, epoch, Alignment::required_by(news));
+                self.start_aligning(fetcher, id, epoch, Alignment::required_by(fetched));
                 continue;
             }
-            if self.checked_logs.must_check(id, &news) {
-                self.start_aligning(fetcher, id, epoch, Alignment::required_by(news));
+            if self.checked_logs.must_check(id, &fetched) {
+                self.start_aligning(fetcher, id, epoch, Alignment::required_by(fetched));
                 continue;
             }
-            let added = match news.records.is_empty() {
+            let added = match fetched.records.is_empty() {
                 true => Ok(None),
                 false => {
-                    let is_kept = is_kept && batch_memory::bulk_bytes(&news.records) > 0;
-                    let of_leader = (gap, Offset(news.high_watermark));
+                    let is_kept = is_kept && batch_memory::bulk_bytes(&fetched.records) > 0;
+                    let of_leader = (gap, Offset(fetched.high_watermark));
                     self.shard
                         .store
                         .log(id)
-                        .receive_fetched(epoch, news.records.clone(), is_kept, of_leader)
+                        .receive_fetched(epoch, fetched.records.clone(), is_kept, of_leader)
                         .await
                         .map(Some)
                 }
             };
             match added {
                 Ok(commit) => {
-                    let taken = news.records.len() as u64;
-                    commits.push(async move { Received { id, news, taken, commit: OptionFuture::from(commit).await } });
+                    let taken = fetched.records.len() as u64;
+                    commits
+                        .push(async move { Received { id, fetched, taken, commit: OptionFuture::from(commit).await } });
                 }
-                Err(error) if fetcher.position(id, epoch).is_some() => self.try_again(fetcher, id, &news, &error),
+                Err(error) if fetcher.position(id, epoch).is_some() => {
+                    self.retry_failed_append(fetcher, id, &fetched, &error)
+                }
                 Err(_) => {}
             }
         }
@@ -483,8 +486,8 @@ impl Follower {
 
     /// Takes over the offsets and positions of a response whose records are committed. A later one may have come first.
     fn finish(self: &Rc<Self>, fetcher: &Fetcher, received: Vec<Received>) {
-        for Received { id, news, taken, commit } in received {
-            let leader_epoch = LeaderEpoch(news.leader_epoch);
+        for Received { id, fetched, taken, commit } in received {
+            let leader_epoch = LeaderEpoch(fetched.leader_epoch);
             // It may have left meanwhile, and joined again at another position.
             let Some(told) = fetcher.position(id, leader_epoch) else { continue };
             // A log that is hidden for a move follows again afterwards.
@@ -495,30 +498,36 @@ impl Follower {
                 }
                 Some(Ok(_)) | None => told,
                 Some(Err(error)) => {
-                    self.try_again(fetcher, id, &news, &error);
+                    self.retry_failed_append(fetcher, id, &fetched, &error);
                     continue;
                 }
             };
-            self.take_offsets(id, &news);
-            let lag_bytes = u64::try_from(news.lag_bytes).unwrap_or(0);
+            self.take_offsets(id, &fetched);
+            let lag_bytes = u64::try_from(fetched.lag_bytes).unwrap_or(0);
             if fetcher.purpose == Purpose::Backlog {
                 let waiting = taken.saturating_add(lag_bytes);
                 fetcher.backlog.borrow_mut().answered(id, waiting, self.part_bytes().into(), self.now());
             }
             // A follower that cannot move its log start is stuck, although it gets records.
             if taken > 0 && !self.moving_starts.borrow().contains(&id) {
-                self.setbacks.advanced(id);
+                self.stuck_followers.advanced(id);
             }
             if taken > 0 && fetcher.purpose != Purpose::CatchUp {
                 fetcher.following.borrow_mut().put(id, end);
-            } else if taken > 0 || news.lag_bytes >= 0 {
-                self.go_on(fetcher, id, end, taken, lag_bytes);
+            } else if taken > 0 || fetched.lag_bytes >= 0 {
+                self.choose_connection(fetcher, id, end, taken, lag_bytes);
             }
         }
     }
 
     /// Fetches a partition again after a while, because the records of an answer could not be appended.
-    fn try_again(self: &Rc<Self>, fetcher: &Fetcher, id: PartitionId, news: &ReplicaNews, error: &AppendError) {
+    fn retry_failed_append(
+        self: &Rc<Self>,
+        fetcher: &Fetcher,
+        id: PartitionId,
+        fetched: &ReplicaNews,
+        error: &AppendError,
+    ) {
         if error.code == ErrorCode::CorruptMessage {
             tracing::warn!(partition = %id, "failed to append records from the leader: {error}");
         } else {
@@ -527,24 +536,24 @@ impl Follower {
         }
         self.failed(id, format_args!("the leader's records cannot be appended: {error}"), next_step_here(error.code));
         if error.code == ErrorCode::KafkaStorageError && self.shard.store.log(id).disk_is_full() {
-            self.without_room.lacks_room(id);
+            self.full_disk_replicas.note_full_disk(id);
             // The leader's deletions are what frees this disk.
-            self.take_offsets(id, news);
+            self.take_offsets(id, fetched);
         }
-        let epoch = LeaderEpoch(news.leader_epoch);
+        let epoch = LeaderEpoch(fetched.leader_epoch);
         if error.code == ErrorCode::OffsetNotAvailable {
             // Streamed records begin after the log end. Only the other connection can tell whether compaction is the cause.
             self.followed.borrow_mut().set_gap(id, true);
-            self.take_off(fetcher, id, epoch);
+            self.suspend_fetching(fetcher, id, epoch);
             return spawn(&self.shard, "join a leader", Rc::clone(self).join(id, epoch, Purpose::CatchUp));
         }
-        self.start_aligning(fetcher, id, epoch, self.alignment_after_failed_append(id, news, error.code));
+        self.start_aligning(fetcher, id, epoch, self.alignment_after_failed_append(id, fetched, error.code));
     }
 
     /// Tells the position of a partition again if it is fetched by a connection for new records. For example, the
     /// leader has just answered an older position, which was on its way on another connection, and may take it for
     /// the current one.
-    fn tell_again(&self, id: PartitionId, leader: LeaderCore) {
+    fn resend_position(&self, id: PartitionId, leader: LeaderCore) {
         let followed = self.followed.borrow().get(id).filter(|followed| followed.leader == leader);
         let Some(Followed { state: FollowState::Fetched(purpose @ (Purpose::KeepUp | Purpose::Backlog)), .. }) =
             followed
@@ -558,15 +567,15 @@ impl Follower {
     }
 
     /// Takes over the high watermark and the log start of the leader.
-    fn take_offsets(self: &Rc<Self>, id: PartitionId, news: &ReplicaNews) {
+    fn take_offsets(self: &Rc<Self>, id: PartitionId, fetched: &ReplicaNews) {
         let store = &self.shard.store;
-        let epoch = LeaderEpoch(news.leader_epoch);
-        store.log(id).set_high_watermark(epoch, Offset(news.high_watermark));
-        let is_behind = store.log(id).local_end_offsets().is_some_and(|ends| ends.log_start.0 < news.log_start);
+        let epoch = LeaderEpoch(fetched.leader_epoch);
+        store.log(id).set_high_watermark(epoch, Offset(fetched.high_watermark));
+        let is_behind = store.log(id).local_end_offsets().is_some_and(|ends| ends.log_start.0 < fetched.log_start);
         // One task for each partition: while the disk is full, each answer may tell of the log start.
         if is_behind && self.moving_starts.borrow_mut().insert(id) {
             let this = Rc::clone(self);
-            let start = Offset(news.log_start);
+            let start = Offset(fetched.log_start);
             spawn(&self.shard, "log start of a leader", async move {
                 if let Err(error) = follow_log_start(&this.shard, id, epoch, start).await {
                     tracing::debug!(partition = %id, "the log start stays: {error}");
@@ -577,7 +586,7 @@ impl Follower {
                 }
                 this.moving_starts.borrow_mut().remove(&id);
                 // A client may wait until the records are gone here, too. If more are to go, the leader tells it again.
-                this.leader_of(id).into_iter().for_each(|(leader, _)| this.tell_again(id, leader));
+                this.leader_of(id).into_iter().for_each(|(leader, _)| this.resend_position(id, leader));
             });
         }
     }

@@ -16,20 +16,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// The partitions of other leaders for whose records there was no room here.
-pub(super) struct WithoutRoom {
+pub(super) struct FullDiskReplicas {
     shard: Rc<Shard>,
     /// Notified when a change of the in-sync replicas may be due.
     isr_due: Rc<Notify>,
     partitions: RefCell<BTreeSet<PartitionId>>,
 }
 
-impl WithoutRoom {
+impl FullDiskReplicas {
     pub(super) fn new(shard: &Rc<Shard>, isr_due: &Rc<Notify>) -> Rc<Self> {
         Rc::new(Self { shard: Rc::clone(shard), isr_due: Rc::clone(isr_due), partitions: RefCell::default() })
     }
 
     /// Notes that there was no room for new records of a partition that another broker leads.
-    pub(super) fn lacks_room(&self, id: PartitionId) {
+    pub(super) fn note_full_disk(&self, id: PartitionId) {
         if self.partitions.borrow_mut().insert(id) {
             self.isr_due.notify_all();
         }
@@ -37,7 +37,7 @@ impl WithoutRoom {
 
     /// Leaves the in-sync replicas of such partitions, where producers can go on without this broker. Their leaders take it
     /// back once it has all records.
-    pub(super) async fn leave_without_room(&self) {
+    pub(super) async fn leave_isr(&self) {
         let image = self.shard.image();
         let mut by_leader = BTreeMap::<BrokerId, Vec<IsrChange>>::new();
         // Any others are noted again in a second, when their records are refused again.

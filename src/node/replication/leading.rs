@@ -7,8 +7,8 @@ mod proof_of_leadership;
 mod stalled_followers;
 
 use super::common::CHANGES_MAX;
-use super::full_disk_leaves_isr::WithoutRoom;
-use super::sessions::{Serving, Sessions};
+use super::full_disk_leaves_isr::FullDiskReplicas;
+use super::sessions::{FollowerSession, Sessions};
 use crate::Shard;
 use coreline_cluster::controller::commands::IsrChange;
 use coreline_cluster::controller::{Command, CommandError, InSyncRule, Outcome, PartitionImage};
@@ -43,14 +43,14 @@ struct Led {
     /// It is among the partitions that are watched.
     is_watched: bool,
     /// The followers that fetch it.
-    sessions: Vec<Rc<Serving>>,
+    sessions: Vec<Rc<FollowerSession>>,
 }
 
 /// The partitions that this shard leads, and that have other replicas.
 pub(super) struct Leader {
     shard: Rc<Shard>,
     sessions: Rc<Sessions>,
-    without_room: Rc<WithoutRoom>,
+    full_disk_replicas: Rc<FullDiskReplicas>,
     /// Notified when a change of the in-sync replicas may be due.
     isr_due: Rc<Notify>,
     led: RefCell<IdMap<Led>>,
@@ -75,7 +75,7 @@ impl Leader {
     pub(super) fn new(
         shard: &Rc<Shard>,
         sessions: &Rc<Sessions>,
-        without_room: &Rc<WithoutRoom>,
+        full_disk_replicas: &Rc<FullDiskReplicas>,
         isr_due: &Rc<Notify>,
         thresholds: Thresholds,
         fetch_wait: Duration,
@@ -84,7 +84,7 @@ impl Leader {
         Rc::new(Self {
             shard: Rc::clone(shard),
             sessions: Rc::clone(sessions),
-            without_room: Rc::clone(without_room),
+            full_disk_replicas: Rc::clone(full_disk_replicas),
             isr_due: Rc::clone(isr_due),
             led: RefCell::default(),
             watched: RefCell::default(),
@@ -132,7 +132,7 @@ impl Leader {
     }
 
     /// Notes that a follower no longer fetches a partition on this connection.
-    pub(super) fn detach(&self, id: PartitionId, serving: &Serving) {
+    pub(super) fn detach(&self, id: PartitionId, serving: &FollowerSession) {
         if let Some(led) = self.led.borrow_mut().get_mut(&id) {
             led.sessions.retain(|session| !std::ptr::eq(&**session, serving));
         }
@@ -230,7 +230,8 @@ impl Leader {
     /// is known to be stalled is not waited for.
     fn expect_followers(&self, id: PartitionId, led: &Led) {
         let now = self.now();
-        let lacks_records = |session: &&Rc<Serving>| led.leading.has_waited_for(session.follower.0, led.end, now);
+        let lacks_records =
+            |session: &&Rc<FollowerSession>| led.leading.has_waited_for(session.follower.0, led.end, now);
         led.sessions.iter().filter(lacks_records).for_each(|session| self.expect_acknowledgement(session, now));
         if self.follower_watch.standings.borrow().stalled().any(|follower| led.leading.is_in_sync(follower)) {
             self.check_isr_now(id);
@@ -259,7 +260,7 @@ impl Leader {
     pub(super) fn followed(
         &self,
         id: PartitionId,
-        session: &Rc<Serving>,
+        session: &Rc<FollowerSession>,
         position: Position,
         log_start: i64,
         own_end: Offset,
@@ -273,7 +274,8 @@ impl Leader {
         led.end = led.end.max(own_end.0);
         // The follower has moved its replica to another disk, and a request on the old connection has come last. Its log does
         // not shrink within a leader epoch, and it would not tell its position again before the next write.
-        let is_for_other_disk = |other: &Rc<Serving>| other.follower == session.follower && other.disk != session.disk;
+        let is_for_other_disk =
+            |other: &Rc<FollowerSession>| other.follower == session.follower && other.disk != session.disk;
         if led.sessions.iter().any(is_for_other_disk) && led.leading.has_passed(session.follower, position.end) {
             return true;
         }
@@ -334,7 +336,7 @@ impl Leader {
         let mut next_look = self.now() + pause;
         loop {
             let found = self.isr_due.notified();
-            self.without_room.leave_without_room().await;
+            self.full_disk_replicas.leave_isr().await;
             let mut of: Vec<PartitionId> = self.candidates.take().into_iter().collect();
             if next_look <= self.now() {
                 // One may be late, or an answer of the controller is lost. Ten thousand quiet partitions cost nothing.

@@ -12,17 +12,17 @@
 //! | `common` | | what several parts ask of the shard and the metadata |
 //! | `throttles` | `Throttles` | limits what is sent and taken in for replicas that are not in sync |
 //! | `sessions` | `Sessions` | the connections of followers |
-//! | `full_disk_leaves_isr` | `WithoutRoom` | leaves the in-sync replicas while the disk has no room |
+//! | `full_disk_leaves_isr` | `FullDiskReplicas` | leaves the in-sync replicas while the disk has no room |
 //! | `epoch_renewals` | `EpochRenewals` | new leader epochs, after a full disk has rejected batches that followers may have |
 //! | `guarded_truncation`, `log_reports` | `TruncationGuard`, `LogReporter` | keep a leader that has lost records from deleting those of other replicas |
 //! | `removed_tombstones` | `CheckedLogs` | followers that have missed tombstones or markers begin again |
-//! | `stuck_followers` | `Setbacks` | reports followers that do not advance, as jobs |
+//! | `stuck_followers` | `StuckFollowers` | reports followers that do not advance, as jobs |
 //! | `corrupt_replica_repair` | `Repairs` | partitions whose files are damaged here |
 //! | `leading` | `Leader` | partitions that this broker leads: high watermarks, in-sync replicas, stalled followers |
 //! | `serve_follower_fetches` | `Server` | answers followers |
 //! | `following` | `Follower` | fetches from leaders: new records, and partitions that are far behind |
 //! | `stuck_reassignments` | `Reassignments` | reports whether reassignments advance |
-//! | `replicas_on_failed_disks` | `SickDisks` | gives up the replicas of one of several disks that has failed, hangs, or is full |
+//! | `replicas_on_failed_disks` | `TroubledDisks` | gives up the replicas of one of several disks that has failed, hangs, or is full |
 
 mod common;
 mod corrupt_replica_repair;
@@ -58,11 +58,11 @@ use coreline_store::{CommitHook, DoubtHook, HandOverHook, Offer, OfferHook};
 use corrupt_replica_repair::Repairs;
 use epoch_renewals::EpochRenewals;
 use following::Follower;
-use full_disk_leaves_isr::WithoutRoom;
+use full_disk_leaves_isr::FullDiskReplicas;
 use guarded_truncation::TruncationGuard;
 use leading::Leader;
 use log_reports::LogReporter;
-use replicas_on_failed_disks::SickDisks;
+use replicas_on_failed_disks::TroubledDisks;
 use serve_follower_fetches::Server;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
@@ -108,10 +108,10 @@ impl Replication {
         let sessions = Rc::default();
         let isr_due = Rc::default();
         let truncations = Rc::<TruncationGuard>::default();
-        let without_room = WithoutRoom::new(shard, &isr_due);
-        let leader = Leader::new(shard, &sessions, &without_room, &isr_due, thresholds, fetch_wait);
+        let full_disk_replicas = FullDiskReplicas::new(shard, &isr_due);
+        let leader = Leader::new(shard, &sessions, &full_disk_replicas, &isr_due, thresholds, fetch_wait);
         let silence_max = fetch_wait + thresholds.silent();
-        let follower = Follower::new(shard, &throttles, &without_room, Rc::clone(&truncations), silence_max);
+        let follower = Follower::new(shard, &throttles, &full_disk_replicas, Rc::clone(&truncations), silence_max);
         let this = Rc::new(Self {
             shard: Rc::clone(shard),
             server: Server::new(shard, &sessions, &leader, &throttles),
@@ -152,13 +152,13 @@ impl Replication {
         spawn(shard, "in-sync replicas", Rc::clone(&leader).keep_isr());
         spawn(shard, "damaged replicas", Repairs::new(shard).replace_damaged());
         if let Some(disks) = shard.store.several() {
-            let sick_disks = || SickDisks::new(shard, &leader, &follower);
-            spawn(shard, "routes to disks", sick_disks().follow_routes(Rc::clone(disks)));
-            spawn(shard, "sick disks", sick_disks().leave_sick_disks(Rc::clone(disks)));
+            let troubled_disks = || TroubledDisks::new(shard, &leader, &follower);
+            spawn(shard, "routes to disks", troubled_disks().follow_routes(Rc::clone(disks)));
+            spawn(shard, "sick disks", troubled_disks().leave_troubled_disks(Rc::clone(disks)));
         }
         spawn(shard, "reassignments", Reassignments::new(shard, &leader).watch_reassignments());
         spawn(shard, "shutdown notice", Rc::clone(&follower).announce_shutdown());
-        spawn(shard, "setbacks of followers", follower.expire_setbacks());
+        spawn(shard, "setbacks of followers", follower.expire_jobs());
         spawn(shard, "log reports", LogReporter::new(shard).report_logs());
         spawn(shard, "refused truncations", truncations.report_refusals(Rc::clone(shard)));
         spawn(shard, "new leader epochs", Rc::clone(&this.renewals).run(Rc::clone(shard)));

@@ -26,10 +26,10 @@ const AGAIN: Duration = Duration::from_secs(5);
 pub(super) struct CheckedLogs(RefCell<BTreeMap<PartitionId, (LeaderEpoch, Offset)>>);
 
 impl CheckedLogs {
-    /// Returns true if the records of `news` must not be appended before [`Self::check`].
-    pub(super) fn must_check(&self, id: PartitionId, news: &ReplicaNews) -> bool {
-        news.removed_end().is_some_and(|told| {
-            self.0.borrow().get(&id).is_none_or(|(epoch, checked)| epoch.0 != news.leader_epoch || *checked < told)
+    /// Returns true if the records of `fetched` must not be appended before [`Self::check`].
+    pub(super) fn must_check(&self, id: PartitionId, fetched: &ReplicaNews) -> bool {
+        fetched.removed_end().is_some_and(|told| {
+            self.0.borrow().get(&id).is_none_or(|(epoch, checked)| epoch.0 != fetched.leader_epoch || *checked < told)
         })
     }
 
@@ -86,16 +86,16 @@ async fn stop_being_a_candidate(shard: &Shard, id: PartitionId) -> Result<(), Re
     })
 }
 
-/// Adds the leader's removed end to the news of a follower whose log ends before it. Call this after the records were read.
+/// Adds the leader's removed end to the response for a follower whose log ends before it. Call this after the records were read.
 pub(super) async fn tell_removed_end(
     shard: &Shard,
     id: PartitionId,
     follower_end: Offset,
-    news: &mut ReplicaNews,
+    response: &mut ReplicaNews,
 ) -> Result<(), ReadError> {
     let removed_end = shard.store.log(id).removed_end().await?;
     if follower_end < removed_end {
-        news.set_removed_end(removed_end);
+        response.set_removed_end(removed_end);
     }
     Ok(())
 }

@@ -32,13 +32,13 @@ const PAUSE_MAX: Duration = Duration::from_secs(64);
 type HandOvers = BTreeMap<u16, (Duration, Duration, Backoff)>;
 
 /// Moves the replication of a shard away from troubled disks.
-pub(super) struct SickDisks {
+pub(super) struct TroubledDisks {
     shard: Rc<Shard>,
     leader: Rc<Leader>,
     follower: Rc<Follower>,
 }
 
-impl SickDisks {
+impl TroubledDisks {
     pub(super) fn new(shard: &Rc<Shard>, leader: &Rc<Leader>, follower: &Rc<Follower>) -> Self {
         Self { shard: Rc::clone(shard), leader: Rc::clone(leader), follower: Rc::clone(follower) }
     }
@@ -61,7 +61,7 @@ impl SickDisks {
     }
 
     /// Reacts to troubled disks until the node stops.
-    pub(super) async fn leave_sick_disks(self, disks: Rc<ShardDisks>) {
+    pub(super) async fn leave_troubled_disks(self, disks: Rc<ShardDisks>) {
         let mut hand_overs = HandOvers::new();
         let mut settled_at = None;
         loop {

@@ -3,7 +3,7 @@
 use super::common::{FetchSettings, is_in_sync};
 use super::leading::Leader;
 use super::removed_tombstones::tell_removed_end;
-use super::sessions::{Serving, Sessions};
+use super::sessions::{FollowerSession, Sessions};
 use super::throttles::{ASKED_EVERY, Throttles};
 use crate::Shard;
 use bytes::Bytes;
@@ -31,11 +31,11 @@ const LOADED_WITHIN: Duration = Duration::from_millis(20);
 /// The most bytes of light clients in an answer. Very many of them together are a heavy client, too.
 const LIGHT_BYTES_MAX: usize = 2 * LIGHT_REQUEST_BYTES;
 
-/// What is new in a partition, and its records.
-pub(super) type News = (ReplicaNews, Vec<Bytes>);
+/// The response for one partition, and its records.
+pub(super) type PartitionResponse = (ReplicaNews, Vec<Bytes>);
 
-/// The answer to a follower: the news, or an error for the whole request.
-pub(crate) type Served = Result<Vec<News>, ErrorCode>;
+/// The answer to a follower: a response for each partition that has changed, or an error for the whole request.
+pub(crate) type Served = Result<Vec<PartitionResponse>, ErrorCode>;
 
 /// How much an answer may have.
 #[derive(Clone, Copy)]
@@ -96,7 +96,7 @@ impl Server {
         }
     }
 
-    async fn answer(&self, serving: &Rc<Serving>, mut request: ReplicaFetchRequest) -> Served {
+    async fn answer(&self, serving: &Rc<FollowerSession>, mut request: ReplicaFetchRequest) -> Served {
         if request.dropped.pop_if(|last| *last == SHUTDOWN_NOTICE).is_some() {
             self.leader.follower_leaves(serving.follower);
         }
@@ -125,31 +125,31 @@ impl Server {
         // Logs that are not loaded yet load together.
         request.positions.iter().for_each(|told| self.shard.store.log(id((told.topic, told.index))).start_load());
         let loaded_until = runtime.now().plus(LOADED_WITHIN);
-        let mut news = Vec::new();
+        let mut responses = Vec::new();
         let mut snapshot_bytes = 0;
         for position in request.positions {
             let has_room = snapshot_bytes <= limits.max_bytes;
             if let Some(found) = self.take_position(serving, position, loaded_until, has_room).await {
                 snapshot_bytes += found.1.iter().map(Bytes::len).sum::<usize>();
-                news.push(found);
+                responses.push(found);
             }
             runtime.yield_if_due().await;
         }
         loop {
             let woken = serving.woken.notified();
-            let light_bytes = self.read_light(serving, limits, &mut news).await;
+            let light_bytes = self.read_light(serving, limits, &mut responses).await;
             if wants_all {
                 let max_bytes = limits.max_bytes.saturating_sub(light_bytes);
-                self.read_due(serving, Limits { max_bytes, ..limits }, &mut news).await;
+                self.read_due(serving, Limits { max_bytes, ..limits }, &mut responses).await;
             }
             if serving.session.borrow().awaits_acknowledgement() {
                 self.leader.expect_acknowledgement(serving, self.now());
             }
             if self.leader.tells_offsets_at_once() && wants_all {
-                self.add_offsets(serving, &mut news);
+                self.add_offsets(serving, &mut responses);
             }
             let left = until.since(runtime.now());
-            if !news.is_empty() || left.is_zero() || serving.newest.get() != request.number || serving.is_over() {
+            if !responses.is_empty() || left.is_zero() || serving.newest.get() != request.number || serving.is_over() {
                 break;
             }
             let is_throttled = !serving.throttled.borrow().is_empty();
@@ -161,28 +161,28 @@ impl Server {
             select(pin!(woken), pin!(runtime.sleep(wait))).await;
         }
         // Not earlier: a response has at most `replica.fetch.max.bytes` of a partition that has more.
-        for (news, _) in news.iter().filter(|(news, _)| news.lag_bytes > 0) {
-            serving.session.borrow_mut().has_records(id((news.topic, news.index)));
+        for (response, _) in responses.iter().filter(|(response, _)| response.lag_bytes > 0) {
+            serving.session.borrow_mut().has_records(id((response.topic, response.index)));
         }
         if wants_all {
-            self.add_offsets(serving, &mut news);
+            self.add_offsets(serving, &mut responses);
         }
-        Ok(news)
+        Ok(responses)
     }
 
-    /// Notes the position of a follower in one partition. Returns news if it cannot go on from there.
+    /// Notes the position of a follower in one partition. Returns a response if it cannot go on from there.
     /// `has_room`: the answer may have another snapshot of producers.
     async fn take_position(
         &self,
-        serving: &Rc<Serving>,
+        serving: &Rc<FollowerSession>,
         told: ToldPosition,
         loaded_until: Monotonic,
         has_room: bool,
-    ) -> Option<News> {
+    ) -> Option<PartitionResponse> {
         let id = PartitionId { topic: TopicId(told.topic), index: PartitionIndex(told.index) };
         let position = Position { leader_epoch: LeaderEpoch(told.leader_epoch), end: told.end };
         let store = &self.shard.store;
-        let mut news = news_of(id, position);
+        let mut response = empty_response(id, position);
         // Whether the follower may lead next, if this broker leads in that epoch.
         let may_lead = self.leader.look_at(id, |leading| {
             (leading.epoch() == position.leader_epoch).then(|| leading.may_lead(serving.follower.0))
@@ -209,23 +209,23 @@ impl Server {
             && has_room
             && let Some(snapshot) = store.log(id).producers_before(Offset(told.end))
         {
-            news.error_code = ErrorCode::UnknownProducerId.code();
-            news.log_start = told.end;
+            response.error_code = ErrorCode::UnknownProducerId.code();
+            response.log_start = told.end;
             serving.session.borrow_mut().answered(id, SentOffsets::default());
-            return Some((news, vec![snapshot]));
+            return Some((response, vec![snapshot]));
         }
         if told.end == 0
             && matches!(found, Ok(None) | Err(ErrorCode::OffsetOutOfRange))
             && let Some(start) = self.start_of_empty_follower(id)
         {
-            news.error_code = ErrorCode::OffsetOutOfRange.code();
-            news.log_start = start;
+            response.error_code = ErrorCode::OffsetOutOfRange.code();
+            response.log_start = start;
             serving.session.borrow_mut().answered(id, SentOffsets::default());
-            return Some((news, Vec::new()));
+            return Some((response, Vec::new()));
         }
         match found {
             // The follower asks again.
-            Ok(None) if asks_for_producers && !has_room => news.error_code = ErrorCode::LeaderNotAvailable.code(),
+            Ok(None) if asks_for_producers && !has_room => response.error_code = ErrorCode::LeaderNotAvailable.code(),
             Ok(None) => {
                 let own = store.log(id).local_end_offsets();
                 if own.is_some_and(|own| told.log_start < own.log_start.0) {
@@ -237,20 +237,20 @@ impl Server {
                 }
                 // The follower may have heard of its new replica earlier than this broker, or the log has begun to move. It must
                 // tell its position again: in a quiet partition it would not, and never get in sync.
-                news.error_code = ErrorCode::NotLeaderOrFollower.code();
+                response.error_code = ErrorCode::NotLeaderOrFollower.code();
             }
             Ok(Some(diverged)) => {
-                news.diverged_epoch = diverged.epoch.0;
-                news.diverged_end = diverged.end.0;
+                response.diverged_epoch = diverged.epoch.0;
+                response.diverged_end = diverged.end.0;
             }
-            Err(code) => news.error_code = code.code(),
+            Err(code) => response.error_code = code.code(),
         }
         if let Some(ends) = store.log(id).local_end_offsets() {
-            news.high_watermark = ends.high_watermark.0;
-            news.log_start = ends.log_start.0;
+            response.high_watermark = ends.high_watermark.0;
+            response.log_start = ends.log_start.0;
         }
         serving.session.borrow_mut().answered(id, SentOffsets::default());
-        Some((news, Vec::new()))
+        Some((response, Vec::new()))
     }
 
     /// Returns the end of the uploaded records of a tiered log, if an empty follower is to begin there (KIP-1023).
@@ -280,7 +280,12 @@ impl Server {
 
     /// Reads the partitions with records of light clients. Returns the number of bytes. A partition that does not fit whole, or
     /// cannot be read, is left to [`Self::read_due`].
-    async fn read_light(&self, serving: &Serving, limits: Limits, news: &mut Vec<News>) -> usize {
+    async fn read_light(
+        &self,
+        serving: &FollowerSession,
+        limits: Limits,
+        responses: &mut Vec<PartitionResponse>,
+    ) -> usize {
         let store = &self.shard.store;
         let mut bytes = 0;
         loop {
@@ -306,15 +311,15 @@ impl Server {
             let offsets = SentOffsets { high_watermark: read.high_watermark.0, log_start: read.log_start_offset.0 };
             serving.session.borrow_mut().sent(id, read.end.0, offsets);
             let SentOffsets { high_watermark, log_start } = offsets;
-            news.push((
-                ReplicaNews { high_watermark, log_start, lag_bytes: LIGHT, ..news_of(id, position) },
+            responses.push((
+                ReplicaNews { high_watermark, log_start, lag_bytes: LIGHT, ..empty_response(id, position) },
                 read.records,
             ));
         }
     }
 
     /// Reads the partitions that may have records, until there is no room for more.
-    async fn read_due(&self, serving: &Serving, limits: Limits, news: &mut Vec<News>) {
+    async fn read_due(&self, serving: &FollowerSession, limits: Limits, responses: &mut Vec<PartitionResponse>) {
         let Limits { max_bytes, partition_max, lag_bytes_max } = limits;
         let mut left = max_bytes;
         let mut is_first = true;
@@ -334,7 +339,7 @@ impl Server {
             let lag_bytes = self.shard.store.log(id).bytes_from(Offset(position.end));
             if lag_bytes_max.is_some_and(|most| lag_bytes > most) && self.leader.leads(id, position.leader_epoch) {
                 // Others would wait for its old records.
-                news.push(self.far_behind(serving, id, position, lag_bytes));
+                responses.push(self.far_behind(serving, id, position, lag_bytes));
                 continue;
             }
             // Followers fetch throttled partitions only where they are far behind.
@@ -350,7 +355,7 @@ impl Server {
                 isolation: Isolation::Replica,
                 current_leader_epoch: Some(position.leader_epoch),
             };
-            let mut found = news_of(id, position);
+            let mut found = empty_response(id, position);
             let mut read = self.shard.store.log(id).read(request).await;
             if read.as_ref().is_ok_and(|read| self.may_miss_tombstones(serving, id, position, read)) {
                 read = Box::pin(tell_removed_end(&self.shard, id, Offset(position.end), &mut found)).await.and(read);
@@ -390,7 +395,7 @@ impl Server {
                 0 => serving.session.borrow_mut().answered(id, offsets),
                 _ => serving.session.borrow_mut().sent(id, end, offsets),
             }
-            news.push((found, records));
+            responses.push((found, records));
         }
     }
 
@@ -401,7 +406,13 @@ impl Server {
     }
 
     /// Returns false for a follower that has all committed records: it has received the tombstones and markers that have expired.
-    fn may_miss_tombstones(&self, serving: &Serving, id: PartitionId, position: Position, read: &ReadResult) -> bool {
+    fn may_miss_tombstones(
+        &self,
+        serving: &FollowerSession,
+        id: PartitionId,
+        position: Position,
+        read: &ReadResult,
+    ) -> bool {
         // After a restart, the high watermark alone may be too low to tell.
         let may_lead = || self.leader.look_at(id, |leading| leading.may_lead(serving.follower.0)) == Some(true);
         !read.records.is_empty() && (position.end < read.high_watermark.0 || !may_lead())
@@ -412,23 +423,29 @@ impl Server {
         self.throttles.borrow().hold_for_leader(id, self.shard.node_id()) && !is_in_sync(&self.shard, id, follower)
     }
 
-    /// Returns the news of a partition that the follower must fetch in another session.
-    fn far_behind(&self, serving: &Serving, id: PartitionId, position: Position, lag_bytes: u64) -> News {
-        let mut news = news_of(id, position);
-        news.lag_bytes = i64::try_from(lag_bytes).unwrap_or(i64::MAX);
+    /// Returns the response for a partition that the follower must fetch in another session.
+    fn far_behind(
+        &self,
+        serving: &FollowerSession,
+        id: PartitionId,
+        position: Position,
+        lag_bytes: u64,
+    ) -> PartitionResponse {
+        let mut response = empty_response(id, position);
+        response.lag_bytes = i64::try_from(lag_bytes).unwrap_or(i64::MAX);
         // The follower may close this connection, which must not look like a stall.
         self.leader.detach(id, serving);
         if let Some(ends) = self.shard.store.log(id).local_end_offsets() {
-            news.high_watermark = ends.high_watermark.0;
-            news.log_start = ends.log_start.0;
+            response.high_watermark = ends.high_watermark.0;
+            response.log_start = ends.log_start.0;
         }
-        let offsets = SentOffsets { high_watermark: news.high_watermark, log_start: news.log_start };
+        let offsets = SentOffsets { high_watermark: response.high_watermark, log_start: response.log_start };
         serving.session.borrow_mut().answered(id, offsets);
-        (news, Vec::new())
+        (response, Vec::new())
     }
 
     /// Adds the partitions with a new high watermark or log start, and without records.
-    fn add_offsets(&self, serving: &Serving, news: &mut Vec<News>) {
+    fn add_offsets(&self, serving: &FollowerSession, responses: &mut Vec<PartitionResponse>) {
         let quiet = serving.session.borrow_mut().take_quiet();
         for (id, position) in quiet.into_iter().filter(|(id, position)| self.leader.leads(*id, position.leader_epoch)) {
             let Some(ends) = self.shard.store.log(id).local_end_offsets() else {
@@ -439,7 +456,7 @@ impl Server {
             let offsets = SentOffsets { high_watermark: ends.high_watermark.0, log_start: ends.log_start.0 };
             if serving.session.borrow_mut().tell(id, offsets) {
                 let SentOffsets { high_watermark, log_start } = offsets;
-                news.push((ReplicaNews { high_watermark, log_start, ..news_of(id, position) }, Vec::new()));
+                responses.push((ReplicaNews { high_watermark, log_start, ..empty_response(id, position) }, Vec::new()));
             }
         }
     }
@@ -452,7 +469,7 @@ fn lag_after(lag_bytes: u64, records: &[Bytes]) -> i64 {
     i64::try_from(left).unwrap_or(i64::MAX)
 }
 
-fn news_of(id: PartitionId, position: Position) -> ReplicaNews {
+fn empty_response(id: PartitionId, position: Position) -> ReplicaNews {
     ReplicaNews {
         topic: id.topic.0,
         index: id.index.0,

@@ -18,7 +18,7 @@ use std::time::Duration;
 const LIVE_FOR: Duration = Duration::from_secs(10);
 
 /// A connection of a follower.
-pub(super) struct Serving {
+pub(super) struct FollowerSession {
     /// The follower, and the epoch of its registration.
     pub(super) follower: (BrokerId, i64),
     /// The follower's disk that this connection is for.
@@ -43,7 +43,7 @@ pub(super) struct Serving {
     pub(super) awaited_in: Cell<Option<PartitionId>>,
 }
 
-impl Serving {
+impl FollowerSession {
     pub(super) fn is_over(&self) -> bool {
         self.over.get()
     }
@@ -72,13 +72,13 @@ impl Serving {
 #[derive(Default)]
 pub(super) struct Sessions {
     /// By the follower and its own number.
-    all: RefCell<BTreeMap<(BrokerId, i32), Rc<Serving>>>,
+    all: RefCell<BTreeMap<(BrokerId, i32), Rc<FollowerSession>>>,
     /// How many of them were in use when they were last counted, and when that was.
     live: Cell<Option<(usize, Duration)>>,
 }
 
 impl Sessions {
-    pub(super) fn all(&self) -> Ref<'_, BTreeMap<(BrokerId, i32), Rc<Serving>>> {
+    pub(super) fn all(&self) -> Ref<'_, BTreeMap<(BrokerId, i32), Rc<FollowerSession>>> {
         self.all.borrow()
     }
 
@@ -90,12 +90,12 @@ impl Sessions {
         request: &ReplicaFetchRequest,
         streams: bool,
         peer: SocketAddr,
-    ) -> Option<Rc<Serving>> {
+    ) -> Option<Rc<FollowerSession>> {
         let key = (BrokerId(request.replica), request.session);
         let is_known = shard.image().brokers.contains_key(&key.0);
         let mut sessions = self.all.borrow_mut();
         if request.number == 0 && is_known {
-            let serving = Rc::new(Serving {
+            let serving = Rc::new(FollowerSession {
                 follower: (key.0, request.replica_epoch),
                 disk: request.session >> LeaderCore::DISK_SHIFT,
                 peer,
@@ -138,7 +138,7 @@ impl Sessions {
     /// Counts the sessions in use, and ends the others that are for backlogs. A follower that has crashed may never replace such
     /// a session. The acknowledgements that it seems to owe there would hide the stalls of other followers.
     fn count_live(&self, now: Duration) -> usize {
-        let is_live = |serving: &Serving| now < serving.heard.get() + LIVE_FOR;
+        let is_live = |serving: &FollowerSession| now < serving.heard.get() + LIVE_FOR;
         let mut all = self.all.borrow_mut();
         for (_, left) in all.extract_if(.., |_, serving| serving.is_for_backlog && !is_live(serving)) {
             left.over.set(true);

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// The lag of a follower is compared at this interval: between two responses, it depends on when producers write.
 pub(super) const COMPARED_EVERY: Duration = Duration::from_secs(10);
-/// A setback that has not recurred for this long is over. Failed attempts are repeated within a few seconds.
+/// A failure or a lag that has not recurred for this long is over. Failed attempts are repeated within a few seconds.
 const OVER_AFTER: Duration = Duration::from_secs(30);
 const _: () = assert!(OVER_AFTER.as_secs() + COMPARED_EVERY.as_secs() < coreline_jobs::PATIENCE.as_secs());
 
@@ -31,7 +31,7 @@ struct Lag {
 }
 
 /// See the [module](self). Times are those of the shard's monotonic clock.
-pub(super) struct Setbacks {
+pub(super) struct StuckFollowers {
     jobs: Jobs,
     failures: RefCell<BTreeMap<PartitionId, Failure>>,
     lags: RefCell<BTreeMap<PartitionId, Lag>>,
@@ -39,7 +39,7 @@ pub(super) struct Setbacks {
     pub(super) added: Notify,
 }
 
-impl Setbacks {
+impl StuckFollowers {
     pub(super) fn new(jobs: Jobs) -> Self {
         Self { jobs, failures: RefCell::default(), lags: RefCell::default(), added: Notify::default() }
     }
@@ -105,7 +105,7 @@ impl Setbacks {
         self.lags.borrow_mut().remove(&id);
     }
 
-    /// Ends the jobs whose setbacks are over. Returns true if others are left. Call this once in [`COMPARED_EVERY`].
+    /// Ends the jobs whose failures and lags are over. Returns true if others are left. Call this once in [`COMPARED_EVERY`].
     pub(super) fn expire(&self, now: Duration) -> bool {
         let mut failures = self.failures.borrow_mut();
         let mut lags = self.lags.borrow_mut();
@@ -131,16 +131,16 @@ mod tests {
     use std::rc::Rc;
 
     /// Calls `each_second` for 2 minutes, and returns the causes of the jobs that are stuck at the end.
-    fn stuck_after(each_second: impl Fn(&Setbacks, u64)) -> Vec<String> {
+    fn stuck_after(each_second: impl Fn(&StuckFollowers, u64)) -> Vec<String> {
         let second = Rc::new(Cell::new(0));
         let clock = Rc::clone(&second);
         let jobs = Jobs::with_time(move || Monotonic { nanos: clock.get() * 1_000_000_000 });
-        let setbacks = Setbacks::new(jobs.clone());
+        let stuck_followers = StuckFollowers::new(jobs.clone());
         for now in 0..120 {
             second.set(now);
-            each_second(&setbacks, now);
+            each_second(&stuck_followers, now);
             if now.is_multiple_of(COMPARED_EVERY.as_secs()) {
-                setbacks.expire(Duration::from_secs(now));
+                stuck_followers.expire(Duration::from_secs(now));
             }
         }
         jobs.stuck().into_iter().map(|stuck| format!("{}: {}", stuck.subject, stuck.cause)).collect()
@@ -150,22 +150,28 @@ mod tests {
         "orders-0".to_owned()
     }
 
-    fn fail(setbacks: &Setbacks, now: u64) {
-        setbacks.failed(PartitionId::default(), name, "the disk is full", "free space", Duration::from_secs(now));
+    fn fail(stuck_followers: &StuckFollowers, now: u64) {
+        stuck_followers.failed(
+            PartitionId::default(),
+            name,
+            "the disk is full",
+            "free space",
+            Duration::from_secs(now),
+        );
     }
 
     #[test]
     fn only_a_follower_that_keeps_failing_is_stuck() {
         assert_eq!(stuck_after(fail), ["orders-0: the disk is full"]);
-        let waits_for_its_turn = |setbacks: &Setbacks, now: u64| {
+        let waits_for_its_turn = |stuck_followers: &StuckFollowers, now: u64| {
             if now < 5 {
-                fail(setbacks, now);
+                fail(stuck_followers, now);
             }
         };
         assert_eq!(stuck_after(waits_for_its_turn), [""; 0]);
-        let advances = |setbacks: &Setbacks, now: u64| match now {
-            100 => setbacks.advanced(PartitionId::default()),
-            _ => fail(setbacks, now),
+        let advances = |stuck_followers: &StuckFollowers, now: u64| match now {
+            100 => stuck_followers.advanced(PartitionId::default()),
+            _ => fail(stuck_followers, now),
         };
         assert_eq!(stuck_after(advances), [""; 0]);
     }
@@ -174,9 +180,9 @@ mod tests {
     fn a_follower_is_stuck_if_it_does_not_get_closer() {
         // Producers write in bursts, so the lag shrinks in most seconds.
         let with_trend = |trend: i64| {
-            stuck_after(|setbacks, now| {
+            stuck_after(|stuck_followers, now| {
                 let bytes = (10_000 - now % 5 * 100).saturating_add_signed(trend * now as i64);
-                setbacks.lags(PartitionId::default(), name, bytes, Duration::from_secs(now));
+                stuck_followers.lags(PartitionId::default(), name, bytes, Duration::from_secs(now));
             })
         };
         assert_eq!(with_trend(-1), [""; 0]);
@@ -185,20 +191,20 @@ mod tests {
 
     #[test]
     fn a_follower_that_catches_up_after_each_burst_is_not_stuck() {
-        let bursts = |setbacks: &Setbacks, now: u64| match now % 20 {
-            0 => setbacks.lags(PartitionId::default(), name, 1000 + now, Duration::from_secs(now)),
-            _ => setbacks.caught_up(PartitionId::default()),
+        let bursts = |stuck_followers: &StuckFollowers, now: u64| match now % 20 {
+            0 => stuck_followers.lags(PartitionId::default(), name, 1000 + now, Duration::from_secs(now)),
+            _ => stuck_followers.caught_up(PartitionId::default()),
         };
         assert_eq!(stuck_after(bursts), [""; 0]);
     }
 
     #[test]
     fn a_failure_that_was_not_logged_hides_no_later_one() {
-        let setbacks = Setbacks::new(Jobs::default());
-        fail(&setbacks, 0);
-        fail(&setbacks, 1);
-        assert!(setbacks.must_log(PartitionId::default()));
-        fail(&setbacks, 2);
-        assert!(!setbacks.must_log(PartitionId::default()));
+        let stuck_followers = StuckFollowers::new(Jobs::default());
+        fail(&stuck_followers, 0);
+        fail(&stuck_followers, 1);
+        assert!(stuck_followers.must_log(PartitionId::default()));
+        fail(&stuck_followers, 2);
+        assert!(!stuck_followers.must_log(PartitionId::default()));
     }
 }

@@ -2,7 +2,7 @@
 //! `keeping_up` drives that connection, too.
 
 use super::states::FollowState;
-use super::{Fetcher, Follower, Purpose, Terms};
+use super::{Fetcher, Follower, Purpose, RequestOptions};
 use crate::peers::Connection;
 use crate::replication::common::is_in_sync;
 use coreline_cluster::replication::backlog::ANY_LAG;
@@ -31,13 +31,13 @@ impl Follower {
     /// acknowledgements on it, and take this follower for a slow one when it judges the others.
     pub(super) async fn end_backlog_session(&self, fetcher: &Fetcher, connection: &Connection) {
         fetcher.following.borrow_mut().begin();
-        let terms = Terms { max_wait_ms: 0, ..self.backlog_terms(0) };
+        let options = RequestOptions { max_wait_ms: 0, ..self.backlog_options(0) };
         // A leader that does not get this ends the session by itself, later.
-        let _ = self.request(fetcher, connection, STREAMING, terms).await;
+        let _ = self.request(fetcher, connection, STREAMING, options).await;
     }
 
-    pub(super) fn backlog_terms(&self, max_bytes: i32) -> Terms {
-        Terms {
+    pub(super) fn backlog_options(&self, max_bytes: i32) -> RequestOptions {
+        RequestOptions {
             session: SESSIONS_FROM + i32::from(self.shard.id.0),
             max_wait_ms: self.settings.wait_ms.min(WAIT_MS_MAX),
             max_bytes,

@@ -6,7 +6,7 @@
 //! connections only between rounds.
 
 use super::states::FollowState;
-use super::{End, Fetcher, Follower, Purpose, Received, Terms};
+use super::{Disconnect, Fetcher, Follower, Purpose, Received, RequestOptions};
 use crate::peers::Connection;
 use crate::replication::common::{LeaderCore, is_in_sync};
 use crate::replication::throttles::ASKED_EVERY;
@@ -52,22 +52,26 @@ impl Throttled {
 struct Round {
     requests: usize,
     version: i16,
-    terms: Terms,
+    options: RequestOptions,
 }
 
 /// Adds what a later response of a round has of a partition.
 fn add_later(earlier: &mut Received, later: Received) {
-    let has_lag = later.taken > 0 || later.news.lag_bytes >= 0;
-    let lag_bytes = if has_lag { later.news.lag_bytes } else { earlier.news.lag_bytes };
-    earlier.news = later.news;
-    earlier.news.lag_bytes = lag_bytes;
+    let has_lag = later.taken > 0 || later.fetched.lag_bytes >= 0;
+    let lag_bytes = if has_lag { later.fetched.lag_bytes } else { earlier.fetched.lag_bytes };
+    earlier.fetched = later.fetched;
+    earlier.fetched.lag_bytes = lag_bytes;
     earlier.taken += later.taken;
     earlier.commit = later.commit.or(earlier.commit.take());
 }
 
 impl Follower {
     /// Fetches a few partitions at a time on one connection, until none is far behind any more.
-    pub(super) async fn catch_up_on(self: &Rc<Self>, fetcher: &Fetcher, connection: &Connection) -> Result<(), End> {
+    pub(super) async fn catch_up_on(
+        self: &Rc<Self>,
+        fetcher: &Fetcher,
+        connection: &Connection,
+    ) -> Result<(), Disconnect> {
         fetcher.following.borrow_mut().begin();
         let mut link = Link::default();
         let mut version = 0;
@@ -95,7 +99,7 @@ impl Follower {
             self.finish(fetcher, received.into_values().collect());
             let took = self.now().saturating_sub(begun);
             match largest {
-                Err(End::Moved) => {
+                Err(Disconnect::Moved) => {
                     fetcher.following.borrow_mut().begin();
                     continue;
                 }
@@ -118,19 +122,23 @@ impl Follower {
 
     /// Plans the next round of a session that has `version` so far.
     fn next_round(&self, fetcher: &Fetcher, link: &Link, version: i16, streams: bool) -> Round {
-        let terms = self.catch_up_terms(fetcher);
+        let options = self.catch_up_options(fetcher);
         if link.needs_probe() {
-            return Round { requests: 1, version, terms: Terms { max_wait_ms: 0, max_bytes: ONLY_LIGHT, ..terms } };
+            return Round {
+                requests: 1,
+                version,
+                options: RequestOptions { max_wait_ms: 0, max_bytes: ONLY_LIGHT, ..options },
+            };
         }
-        let bytes = terms.max_bytes.unsigned_abs() as usize;
+        let bytes = options.max_bytes.unsigned_abs() as usize;
         let bytes_max = self.response_bytes_max().unsigned_abs() as usize;
         let requests = if streams { link.streamed_requests(bytes, bytes_max) } else { link.requests(bytes, bytes_max) };
         // Throttles are checked between rounds.
         if requests == 1 || fetcher.behind.borrow().is_limited() {
-            return Round { requests: 1, version: 0, terms };
+            return Round { requests: 1, version: 0, options };
         }
         // The last request would wait if the others have brought everything.
-        Round { requests, version: STREAMING, terms: Terms { max_wait_ms: 0, ..terms } }
+        Round { requests, version: STREAMING, options: RequestOptions { max_wait_ms: 0, ..options } }
     }
 
     /// Sends the requests of a round, and commits their responses one after the other. Returns the size of the largest one.
@@ -138,14 +146,14 @@ impl Follower {
         self: &Rc<Self>,
         fetcher: &Fetcher,
         connection: &Connection,
-        Round { requests, version, terms }: Round,
+        Round { requests, version, options }: Round,
         all: &mut BTreeMap<PartitionId, Received>,
-    ) -> Result<usize, End> {
-        let responses: Vec<_> = (0..requests).map(|_| self.request(fetcher, connection, version, terms)).collect();
+    ) -> Result<usize, Disconnect> {
+        let responses: Vec<_> = (0..requests).map(|_| self.request(fetcher, connection, version, options)).collect();
         let mut largest = 0;
         for response in responses {
             let response = response.await?;
-            largest = largest.max(response.partitions.iter().map(|news| news.records.len()).sum());
+            largest = largest.max(response.partitions.iter().map(|fetched| fetched.records.len()).sum());
             // A gap is one of compaction. A partition whose records were not committed is no longer fetched, and is not asked
             // for again before the next round.
             for received in self.receive(fetcher, response, LeadingGap::Accept).await?.await {
@@ -200,12 +208,12 @@ impl Follower {
         u32::try_from(behind.count()).unwrap_or(u32::MAX)
     }
 
-    fn catch_up_terms(&self, fetcher: &Fetcher) -> Terms {
+    fn catch_up_options(&self, fetcher: &Fetcher) -> RequestOptions {
         let all = self.response_bytes_max();
         let part = self.settings.partition_bytes;
         let paced = self.paced_rate(fetcher).and_then(|rate| i32::try_from(move_rate::response_bytes(rate)).ok());
         let part = part.min(paced.unwrap_or(part));
-        Terms {
+        RequestOptions {
             session: SESSIONS_FROM + i32::from(self.shard.id.0),
             max_wait_ms: self.settings.wait_ms.min(WAIT_MS_MAX),
             // Clients of both brokers wait while a large answer is read, sent and written.
@@ -231,9 +239,16 @@ impl Follower {
         }
     }
 
-    /// Goes on with a partition after an answer that had this many bytes of it, and left others: on the connection that
-    /// suits how far it is behind.
-    pub(super) fn go_on(self: &Rc<Self>, fetcher: &Fetcher, id: PartitionId, end: LogEnd, taken: u64, lag_bytes: u64) {
+    /// Puts a partition on the connection that suits how far it is behind, after a response that had `taken` bytes of it and
+    /// left `lag_bytes`.
+    pub(super) fn choose_connection(
+        self: &Rc<Self>,
+        fetcher: &Fetcher,
+        id: PartitionId,
+        end: LogEnd,
+        taken: u64,
+        lag_bytes: u64,
+    ) {
         let throttled = self.throttled(id, fetcher.leader);
         if throttled.by_follower {
             self.throttles.borrow().fetched.book(self.now(), taken);
@@ -247,15 +262,15 @@ impl Follower {
         };
         let from = FollowState::Fetched(fetcher.purpose);
         if has_backlog && self.followed.borrow().get(id).is_some_and(|followed| !followed.has_gap) {
-            self.setbacks.caught_up(id);
+            self.stuck_followers.caught_up(id);
             self.stream_backlog(id, from, end);
         } else if !is_behind {
-            self.setbacks.caught_up(id);
+            self.stuck_followers.caught_up(id);
             self.followed.borrow_mut().set_gap(id, false);
             self.keep_up(id, from, end);
         } else {
             if taken > 0 {
-                self.setbacks.lags(id, || self.shard.image().partition_name(id), lag_bytes, self.now());
+                self.stuck_followers.lags(id, || self.shard.image().partition_name(id), lag_bytes, self.now());
             }
             self.catch_up(id, from, self.behind(id, fetcher.leader, end, lag_bytes));
         }

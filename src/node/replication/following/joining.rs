@@ -35,21 +35,21 @@ pub(super) enum Alignment {
 
 impl Alignment {
     /// Returns what a response of the leader calls for, if it has no records that can be appended now.
-    pub(super) fn required_by(news: ReplicaNews) -> Self {
-        if news.diverged_end >= 0 {
+    pub(super) fn required_by(fetched: ReplicaNews) -> Self {
+        if fetched.diverged_end >= 0 {
             Self::Truncate(Divergence {
-                at: Diverged { epoch: LeaderEpoch(news.diverged_epoch), end: Offset(news.diverged_end) },
-                leader_log_start: Offset(news.log_start),
-                leader_high_watermark: Offset(news.high_watermark),
+                at: Diverged { epoch: LeaderEpoch(fetched.diverged_epoch), end: Offset(fetched.diverged_end) },
+                leader_log_start: Offset(fetched.log_start),
+                leader_high_watermark: Offset(fetched.high_watermark),
             })
-        } else if let Some(removed_end) = news.removed_end() {
+        } else if let Some(removed_end) = fetched.removed_end() {
             Self::CheckRemovedEnd(removed_end)
-        } else if news.error_code == ErrorCode::OffsetOutOfRange.code() && news.log_start >= 0 {
-            Self::FollowLogStart(Offset(news.log_start))
-        } else if news.error_code == ErrorCode::UnknownProducerId.code() {
-            Self::TakeOverProducers { log_start: Offset(news.log_start), snapshot: news.records }
+        } else if fetched.error_code == ErrorCode::OffsetOutOfRange.code() && fetched.log_start >= 0 {
+            Self::FollowLogStart(Offset(fetched.log_start))
+        } else if fetched.error_code == ErrorCode::UnknownProducerId.code() {
+            Self::TakeOverProducers { log_start: Offset(fetched.log_start), snapshot: fetched.records }
         } else {
-            Self::Pause(pause_after(news.error_code))
+            Self::Pause(pause_after(fetched.error_code))
         }
     }
 }
@@ -79,15 +79,16 @@ impl Follower {
     pub(super) fn alignment_after_failed_append(
         &self,
         id: PartitionId,
-        news: &ReplicaNews,
+        fetched: &ReplicaNews,
         error: ErrorCode,
     ) -> Alignment {
-        let leader_log_start = Offset(news.log_start);
-        let begins_within = batch::parse_header(&news.records).is_ok_and(|first| first.base_offset < leader_log_start);
+        let leader_log_start = Offset(fetched.log_start);
+        let begins_within =
+            batch::parse_header(&fetched.records).is_ok_and(|first| first.base_offset < leader_log_start);
         let ends_there =
             self.shard.store.log(id).local_end_offsets().is_some_and(|ends| ends.log_end == leader_log_start);
         if error == ErrorCode::OffsetOutOfRange && begins_within && ends_there {
-            let at = Diverged { epoch: LeaderEpoch(news.leader_epoch), end: Offset(leader_log_start.0 - 1) };
+            let at = Diverged { epoch: LeaderEpoch(fetched.leader_epoch), end: Offset(leader_log_start.0 - 1) };
             return Alignment::Truncate(Divergence { at, leader_log_start, leader_high_watermark: Offset(-1) });
         }
         Alignment::Pause(pause_after(error.code()))
@@ -101,7 +102,7 @@ impl Follower {
         epoch: LeaderEpoch,
         alignment: Alignment,
     ) {
-        self.take_off(fetcher, id, epoch);
+        self.suspend_fetching(fetcher, id, epoch);
         spawn(&self.shard, "align with a leader", Rc::clone(self).align(id, epoch, alignment));
     }
 
@@ -138,7 +139,7 @@ impl Follower {
         if let Err(error) = aligned {
             let cause = format_args!("the log cannot be reconciled with the leader's log: {error}");
             self.failed(id, cause, next_step_here(error.code));
-            if error.code != ErrorCode::NotLeaderOrFollower && self.setbacks.must_log(id) {
+            if error.code != ErrorCode::NotLeaderOrFollower && self.stuck_followers.must_log(id) {
                 tracing::warn!(
                     partition = %self.shard.image().partition_name(id),
                     "failed to reconcile the log with the leader's log; will retry: {error}"

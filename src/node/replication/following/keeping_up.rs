@@ -2,7 +2,7 @@
 //!
 //! [`FetchPace`] decides about requests. The records of light clients are committed and acknowledged first.
 
-use super::{End, Fetcher, Follower, Purpose, Received};
+use super::{Disconnect, Fetcher, Follower, Purpose, Received};
 use crate::peers::Connection;
 use coreline_cluster::replication::fetch_pace::{FetchPace, InProgress, Response, SHORT_COMMIT_BYTES, Wanted};
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
@@ -25,7 +25,7 @@ struct Commit {
 
 enum Event {
     Committed(Vec<Received>),
-    Response(Result<ReplicaFetchResponse, End>),
+    Response(Result<ReplicaFetchResponse, Disconnect>),
     /// A request is due.
     Request(Wanted),
     /// A partition has joined.
@@ -35,7 +35,7 @@ enum Event {
 /// What is in progress on a connection, oldest first.
 #[derive(Default)]
 struct InFlight<'a> {
-    requests: VecDeque<LocalBoxFuture<'a, Result<ReplicaFetchResponse, End>>>,
+    requests: VecDeque<LocalBoxFuture<'a, Result<ReplicaFetchResponse, Disconnect>>>,
     commits: VecDeque<Commit>,
     pace: FetchPace,
     /// Partitions that have gone to another connection. The first `left_requests` requests may carry positions of them, which
@@ -70,7 +70,11 @@ impl InFlight<'_> {
 
 impl Follower {
     /// Fetches on one connection until it ends, or nothing is left to fetch.
-    pub(super) async fn keep_up_on(self: &Rc<Self>, fetcher: &Fetcher, connection: &Connection) -> Result<(), End> {
+    pub(super) async fn keep_up_on(
+        self: &Rc<Self>,
+        fetcher: &Fetcher,
+        connection: &Connection,
+    ) -> Result<(), Disconnect> {
         fetcher.following.borrow_mut().begin();
         fetcher.heard.replace(connection.heard());
         let bytes_max = self.response_bytes_max().unsigned_abs() as usize;
@@ -89,7 +93,7 @@ impl Follower {
         if is_backlog && ended.is_ok() && fetcher.is_empty() {
             self.end_backlog_session(fetcher, connection).await;
         }
-        in_flight.left.into_iter().for_each(|id| self.tell_again(id, fetcher.leader));
+        in_flight.left.into_iter().for_each(|id| self.resend_position(id, fetcher.leader));
         ended
     }
 
@@ -97,7 +101,7 @@ impl Follower {
     fn release(self: &Rc<Self>, fetcher: &Fetcher, in_flight: &mut InFlight<'_>) {
         in_flight.left_requests = in_flight.left_requests.saturating_sub(1);
         if in_flight.left_requests == 0 {
-            in_flight.left.drain(..).for_each(|id| self.tell_again(id, fetcher.leader));
+            in_flight.left.drain(..).for_each(|id| self.resend_position(id, fetcher.leader));
         }
         let leaving = self.release_backlog(fetcher);
         if !leaving.is_empty() {
@@ -111,15 +115,15 @@ impl Follower {
         fetcher: &Fetcher,
         connection: &'a Connection,
         in_flight: &mut InFlight<'a>,
-    ) -> Result<(), End> {
+    ) -> Result<(), Disconnect> {
         let is_backlog = fetcher.purpose == Purpose::Backlog;
         let request = |wanted| {
             let max_bytes = match wanted {
                 Wanted::All(bytes) => i32::try_from(bytes).unwrap_or(i32::MAX),
                 Wanted::Light => ONLY_LIGHT,
             };
-            let terms = if is_backlog { self.backlog_terms(max_bytes) } else { self.keep_up_terms(max_bytes) };
-            Box::pin(self.request(fetcher, connection, STREAMING, terms))
+            let options = if is_backlog { self.backlog_options(max_bytes) } else { self.keep_up_options(max_bytes) };
+            Box::pin(self.request(fetcher, connection, STREAMING, options))
         };
         in_flight.requests.push_back(request(Wanted::All(in_flight.pace.response_bytes())));
         let mut has_sent_notice = self.is_leaving.get();
@@ -136,7 +140,7 @@ impl Follower {
             match event.await {
                 Event::Committed(received) => self.finish(fetcher, received),
                 Event::Response(response) => match self.begin_commit(fetcher, response?, in_flight).await {
-                    Err(End::Moved) => {
+                    Err(Disconnect::Moved) => {
                         // A second request has gone to the right core, but does not begin a session.
                         for request in in_flight.requests.drain(..) {
                             let _ = request.await;
@@ -164,27 +168,27 @@ impl Follower {
         fetcher: &Fetcher,
         mut response: ReplicaFetchResponse,
         in_flight: &mut InFlight<'_>,
-    ) -> Result<(), End> {
+    ) -> Result<(), Disconnect> {
         let store = &self.shard.store;
         let now = self.shard.runtime.now();
-        let is_light = |news: &ReplicaNews| news.lag_bytes == LIGHT;
+        let is_light = |fetched: &ReplicaNews| fetched.lag_bytes == LIGHT;
         let all = &response.partitions;
         let committing = in_flight.progress().bytes;
         fetcher.told_of_stall.set(all.last().is_some_and(ReplicaNews::is_stall_notice).then_some(now));
         let received = Response {
             bytes: record_bytes(all),
             has_light: all.iter().any(is_light),
-            has_more: all.iter().any(|news| news.lag_bytes > 0),
+            has_more: all.iter().any(|fetched| fetched.lag_bytes > 0),
             waits: store.is_committing(fetcher.leader.disk),
         };
         let bytes_max = self.response_bytes_max().unsigned_abs() as usize;
         in_flight.pace.received(now.since_start(), received, committing, bytes_max);
-        for news in all.iter().filter(|news| is_light(news)) {
-            store.log(PartitionId { topic: TopicId(news.topic), index: PartitionIndex(news.index) }).favour(now);
+        for fetched in all.iter().filter(|fetched| is_light(fetched)) {
+            store.log(PartitionId { topic: TopicId(fetched.topic), index: PartitionIndex(fetched.index) }).favour(now);
         }
         // Few records are committed in one group, and acknowledged by one request.
         if received.has_light && received.bytes + committing > SHORT_COMMIT_BYTES {
-            let partitions = response.partitions.extract_if(.., |news| is_light(news)).collect();
+            let partitions = response.partitions.extract_if(.., |fetched| is_light(fetched)).collect();
             let light = ReplicaFetchResponse { error_code: response.error_code, partitions };
             let commit = self.add_records(fetcher, light).await?;
             in_flight.commits.extend(commit.map(|commit| Commit { overtakes: true, ..commit }));
@@ -193,19 +197,19 @@ impl Follower {
         Ok(())
     }
 
-    /// Adds the records of a response to the logs. Returns `None` if it has no news.
+    /// Adds the records of a response to the logs. Returns `None` if it has no partitions.
     async fn add_records(
         self: &Rc<Self>,
         fetcher: &Fetcher,
         response: ReplicaFetchResponse,
-    ) -> Result<Option<Commit>, End> {
+    ) -> Result<Option<Commit>, Disconnect> {
         let bytes = record_bytes(&response.partitions);
-        let has_news = !response.partitions.is_empty();
+        let has_partitions = !response.partitions.is_empty();
         let done = self.receive(fetcher, response, LeadingGap::Refuse).await?;
-        Ok(has_news.then(|| Commit { done: Box::pin(done), bytes, overtakes: false }))
+        Ok(has_partitions.then(|| Commit { done: Box::pin(done), bytes, overtakes: false }))
     }
 }
 
 fn record_bytes(partitions: &[ReplicaNews]) -> usize {
-    partitions.iter().map(|news| news.records.len()).sum()
+    partitions.iter().map(|fetched| fetched.records.len()).sum()
 }

@@ -131,7 +131,7 @@ impl Follower {
     }
 
     /// Stops fetching a partition. The caller spawns the task that joins it again.
-    pub(super) fn take_off(&self, fetcher: &Fetcher, id: PartitionId, epoch: LeaderEpoch) {
+    pub(super) fn suspend_fetching(&self, fetcher: &Fetcher, id: PartitionId, epoch: LeaderEpoch) {
         self.change_state(id, epoch, FollowState::Fetched(fetcher.purpose), FollowState::Joining);
     }
 

@@ -4,7 +4,7 @@
 
 use super::Leader;
 use crate::replication::common::is_in_sync;
-use crate::replication::sessions::Serving;
+use crate::replication::sessions::FollowerSession;
 use coreline_cluster::controller::commands::IsrChange;
 use coreline_cluster::stalls::Standing;
 use coreline_cluster::stalls::followers::Process;
@@ -17,7 +17,7 @@ const CHECKS: u32 = 5;
 
 impl Leader {
     /// Notes that there are records for a connection of a follower.
-    pub(crate) fn expect_acknowledgement(&self, session: &Serving, now: Duration) {
+    pub(crate) fn expect_acknowledgement(&self, session: &FollowerSession, now: Duration) {
         // A follower that catches up rests between its requests.
         if session.keeps_up {
             session.acknowledgements.borrow_mut().owe(now);
@@ -51,7 +51,7 @@ impl Leader {
     fn check_followers(&self, now: Duration) {
         let watch = &self.follower_watch;
         let sessions = self.sessions.all();
-        let timed = |session: &Rc<Serving>| (session.follower.0, *session.acknowledgements.borrow());
+        let timed = |session: &Rc<FollowerSession>| (session.follower.0, *session.acknowledgements.borrow());
         let mut stalled: Vec<Process> = Vec::new();
         for session in sessions.values() {
             let Some(since) = session.acknowledgements.borrow().owed_since() else { continue };
@@ -82,7 +82,7 @@ impl Leader {
 
     /// Returns true if a partition has waited for a connection since this time. A follower also closes connections that it
     /// no longer needs, without a last request.
-    fn is_awaited(&self, session: &Rc<Serving>, since: Duration) -> bool {
+    fn is_awaited(&self, session: &Rc<FollowerSession>, since: Duration) -> bool {
         let led = self.led.borrow();
         let waits = |id: &PartitionId| {
             led.get(id).is_some_and(|led| {
