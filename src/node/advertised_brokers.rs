@@ -74,7 +74,8 @@ fn advertised_brokers(
             _ => {
                 let address = broker.address_for(listener);
                 brokers.extend(address.map(|(host, port)| {
-                    let (host, rack) = (host.to_owned(), broker.rack.clone());
+                    let host = host.to_owned();
+                    let rack = broker.rack.clone();
                     AdvertisedBroker { id: *id, host, port, rack }
                 }));
             }

@@ -72,7 +72,8 @@ pub async fn apply_image(
         let mut settings: Option<Arc<LogConfig>> = None;
         for (id, partition) in here.partitions_of(topic) {
             let known = before.and_then(|b| b.partition(id.index.0)).filter(|known| here.owns(known));
-            let (leader_epoch, role) = (partition.leader_epoch, role_of(partition, node));
+            let leader_epoch = partition.leader_epoch;
+            let role = role_of(partition, node);
             let is_known =
                 known.is_some_and(|known| known.leader_epoch == leader_epoch && role_of(known, node) == role);
             if is_known && known.is_some_and(|known| known.all_in_sync() != partition.all_in_sync()) {
@@ -175,7 +176,9 @@ pub fn partition_spec(
     partition: &PartitionImage,
     config: Arc<LogConfig>,
 ) -> PartitionSpec {
-    let (leader_epoch, role, all_in_sync) = (partition.leader_epoch, role_of(partition, node), partition.all_in_sync());
+    let leader_epoch = partition.leader_epoch;
+    let role = role_of(partition, node);
+    let all_in_sync = partition.all_in_sync();
     PartitionSpec { id, topic: topic.directory.clone(), leader_epoch, config, role, all_in_sync }
 }
 

@@ -78,7 +78,8 @@ pub type FatalHandler = std::sync::Arc<dyn Fn(ExitReason, &str) + Send + Sync>;
 
 /// Logs the reason and ends the process at once: no destructor may write data whose durability is in doubt.
 pub fn end_process(reason: ExitReason, message: &str) {
-    let (exit_code, manual) = (reason.code(), reason.manual_section());
+    let exit_code = reason.code();
+    let manual = reason.manual_section();
     standard_error::finish_at_once(|| {
         tracing::error!(exit_code, manual, "stopping: {message}");
         standard_error::write(format!("coreline: {message} (exit code {exit_code}; manual: {manual})\n").as_bytes());

@@ -136,7 +136,8 @@ impl FirstCopies {
                 return;
             }
         }
-        let (this, runtime) = (self.clone(), rt.clone());
+        let this = self.clone();
+        let runtime = rt.clone();
         drop(rt.spawn(TaskGroup::Background, "save first copies", async move {
             loop {
                 let saved = {

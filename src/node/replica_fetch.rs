@@ -39,7 +39,8 @@ pub(crate) fn handle(replication: &Rc<Replication>, context: RequestContext, bod
     let serving = replication.serve(fetch, request.header.api_version >= STREAMING, peer);
     let replication = Rc::clone(replication);
     Ok(Handled::Pending(Box::pin(async move {
-        let (served, shard) = (serving.await, replication.shard());
+        let served = serving.await;
+        let shard = replication.shard();
         timeline.mark_now(Stage::Wait, || shard.runtime.now().nanos);
         let (error, mut news) = served.map_or_else(|error| (error, Vec::new()), |news| (ErrorCode::None, news));
         if replication.notice_missed_checks() {

@@ -148,7 +148,8 @@ impl Shard {
 
     /// Sends the request of a feature to another shard. Returns `None` if the node stops.
     pub async fn call_feature<C: ShardCall>(&self, to: ShardId, call: C) -> Option<C::Reply> {
-        let (is_long, request) = (call.is_long(), Request::Feature(FeatureMessage::new(call)));
+        let is_long = call.is_long();
+        let request = Request::Feature(FeatureMessage::new(call));
         match if is_long { self.mesh.call_long(to, request).await } else { self.mesh.call(to, request).await }.ok()? {
             Reply::Feature(reply) => Some(reply.open()),
             other => unreachable!("expected the reply of a feature, got {other:?}"),
@@ -202,14 +203,16 @@ impl Shard {
 
     /// Returns the address at which this broker reaches another one; `None` if that is not registered.
     pub fn address_of(&self, broker: BrokerId) -> Option<Endpoint> {
-        let (image, own) = (self.image(), &self.config.listeners[self.config.registered_listener.0]);
+        let image = self.image();
+        let own = &self.config.listeners[self.config.registered_listener.0];
         let (host, port) = image.brokers.get(&broker)?.address_for_broker(&own.name);
         Some(Endpoint { host: host.to_owned(), port })
     }
 
     /// Returns the state of the node's latency objective, and the model of its disk.
     pub fn describe_objective(&self) -> DescribeObjectiveResponse {
-        let (model, now) = (self.store.disk_model(), self.runtime.now());
+        let model = self.store.disk_model();
+        let now = self.runtime.now();
         DescribeObjectiveResponse {
             disk_fixed_nanos: i64::try_from(model.fixed_time.as_nanos()).unwrap_or(i64::MAX),
             disk_bytes_per_second: i64::try_from(model.bytes_per_second).unwrap_or(i64::MAX),

@@ -38,7 +38,8 @@ impl WriteRefusals {
         topic: &TopicImage,
         (index, partition): (i32, &PartitionImage),
     ) -> Option<Shortfall> {
-        let (version, mut by_topic) = ((image.index, config.changes()), self.by_topic.borrow_mut());
+        let version = (image.index, config.changes());
+        let mut by_topic = self.by_topic.borrow_mut();
         if self.version.replace(version) != version {
             by_topic.clear();
         }

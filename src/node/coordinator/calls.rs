@@ -61,7 +61,8 @@ impl<K: Kind> Coordinators<K> {
         if self.stopped.get() {
             return Some(append(Err(ErrorCode::NotCoordinator)));
         }
-        let (token, shard) = (self.new_token(), self.shard.id);
+        let token = self.new_token();
+        let shard = self.shard.id;
         let (sender, receiver) = oneshot();
         let mut guard = CallGuard { coordinators: Rc::clone(self), token, partition, shard, answered: false };
         let append = Box::new(move |result| sender.send(append(result)));
@@ -124,7 +125,8 @@ impl<K: Kind> Coordinators<K> {
         let (sender, receiver) = oneshot();
         let timeline = self.shard.current_request.timeline();
         let guard = CallGuard { coordinators: Rc::clone(self), token, partition, shard, answered: false };
-        let (mut sent, quota) = (None, TimeQuota::of_request());
+        let mut sent = None;
+        let quota = TimeQuota::of_request();
         if shard == self.shard.id {
             self.submit(partition, token, ReplyTarget::Local(sender), (client.clone(), request), quota);
         } else {
@@ -230,7 +232,8 @@ impl<K: Kind> Coordinators<K> {
     ) {
         match target {
             ReplyTarget::Local(sender) => {
-                let (arrived, sent) = (Monotonic::default(), Monotonic::default());
+                let arrived = Monotonic::default();
+                let sent = Monotonic::default();
                 sender.send(CoordinatorReply { result, arrived, commit, sent });
             }
             ReplyTarget::Append(on_reply) => (on_reply.append)(result),
@@ -343,7 +346,8 @@ impl<K: Kind> Drop for CallGuard<K> {
         if self.answered {
             return;
         }
-        let (token, partition) = (self.token, self.partition);
+        let token = self.token;
+        let partition = self.partition;
         if self.shard == self.coordinators.shard.id {
             self.coordinators.cancel(partition, token);
         } else {

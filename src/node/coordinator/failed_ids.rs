@@ -22,7 +22,8 @@ pub(super) struct FailedIds {
 impl FailedIds {
     /// Takes the result of a load.
     pub(super) fn report<K: Kind>(&self, jobs: &Jobs, partition: PartitionIndex, unreadable: &Unreadable) {
-        let (kind, mut failed) = (K::NAME, BTreeMap::new());
+        let kind = K::NAME;
+        let mut failed = BTreeMap::new();
         for (owner, records) in unreadable.by_owner() {
             let others = if records.len() > 1 { format!(", and {} more", records.len() - 1) } else { String::new() };
             let cause = format!("a record in {}-{} cannot be decoded ({}{others})", K::TOPIC, partition.0, records[0]);

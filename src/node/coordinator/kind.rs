@@ -95,7 +95,9 @@ pub trait Kind: Sized + 'static {
 
 /// Names a request for the log, if it is [costly](Kind::costly_api).
 pub(super) fn name_if_costly<K: Kind>(client: &Client, request: &K::Request) -> Option<Work> {
-    let (api, id, host) = (K::costly_api(request)?, Arc::clone(&client.id), Arc::clone(&client.host));
+    let api = K::costly_api(request)?;
+    let id = Arc::clone(&client.id);
+    let host = Arc::clone(&client.host);
     Some(Arc::new(fmt::from_fn(move |f| write!(f, "a request {} of client {id:?} at {host}", api.name()))))
 }
 

@@ -38,7 +38,8 @@ const LONG_BYTES: usize = 128 << 10;
 impl<K: Kind> Coordinators<K> {
     /// Loads a coordinator, and tries again until that succeeds.
     pub(super) async fn load(self: Rc<Self>, hosted: Rc<Hosted<K>>) {
-        let (runtime, jobs) = (&self.shard.runtime, &self.shard.jobs);
+        let runtime = &self.shard.runtime;
+        let jobs = &self.shard.jobs;
         let job = jobs.track(JobKind::Coordinator, format!("{} partition {}", K::NAME, hosted.id.index.0));
         while !hosted.is_closed() && !self.stopped.get() {
             let loaded = match self.is_replicated(&hosted).await {
@@ -50,7 +51,8 @@ impl<K: Kind> Coordinators<K> {
             };
             match loaded {
                 Ok((mut machine, records)) => {
-                    let (now, mut effects) = (self.now(), Effects::default());
+                    let now = self.now();
+                    let mut effects = Effects::default();
                     self.kind.loaded(&mut machine, now, &mut effects);
                     hosted.failed.report::<K>(jobs, hosted.id.index, K::unreadable(&machine));
                     if records > 0 {
@@ -106,12 +108,15 @@ impl<K: Kind> Coordinators<K> {
 
     /// Replays all records of the log. Returns the state machine and the number of records.
     async fn replay(&self, hosted: &Hosted<K>) -> Result<(K::Machine, u64), String> {
-        let (store, id) = (&self.shard.store, hosted.id);
+        let store = &self.shard.store;
+        let id = hosted.id;
         let mut machine = self.kind.machine(self.shard.runtime.next_u64(), hosted.leader_epoch);
         let ends = store.log(id).load_end_offsets().await.map_err(|e| e.to_string())?;
         // In the same moment: later events are about what is behind these ends.
         hosted.begin_replay();
-        let (mut next, end, mut records) = (ends.log_start, ends.high_watermark, 0);
+        let mut next = ends.log_start;
+        let end = ends.high_watermark;
+        let mut records = 0;
         let max_bytes = K::load_bytes(&self.shard.config);
         while next < end && !hosted.is_closed() {
             let request = ReadRequest {

@@ -27,7 +27,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 impl<K: Kind> Coordinators<K> {
     /// Runs a long step, and then everything that has come meanwhile.
     pub(super) async fn work_off(self: Rc<Self>, hosted: Rc<Hosted<K>>, first: LongStep<K>) {
-        let (load, mut told) = (first.load, self.shard.runtime.now());
+        let load = first.load;
+        let mut told = self.shard.runtime.now();
         // A single step is no progress: what counts for the other clients of the partition is that the backlog ends.
         let job = self.shard.jobs.track(JobKind::Coordinator, format!("{} partition {}", K::NAME, hosted.id.index.0));
         self.run_long(&hosted, first, &job).await;
@@ -40,7 +41,8 @@ impl<K: Kind> Coordinators<K> {
             }
             if self.shard.runtime.now().since(told) >= PATIENCE {
                 told = self.shard.runtime.now();
-                let (index, seconds) = (hosted.id.index.0, PATIENCE.as_secs());
+                let index = hosted.id.index.0;
+                let seconds = PATIENCE.as_secs();
                 tracing::warn!(
                     index,
                     "requests to the {} coordinator have been queuing behind long steps for {seconds} s",
@@ -79,7 +81,8 @@ impl<K: Kind> Coordinators<K> {
         let (machine, leading, effects) = match select(running, pin!(runtime.sleep(PATIENCE))).await {
             Either::Left((done, _)) => done,
             Either::Right(((), running)) => {
-                let (index, seconds) = (hosted.id.index.0, PATIENCE.as_secs());
+                let index = hosted.id.index.0;
+                let seconds = PATIENCE.as_secs();
                 tracing::warn!(index, "the {} coordinator has been busy with {name} for {seconds} s", K::NAME);
                 running.await
             }

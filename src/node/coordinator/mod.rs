@@ -444,7 +444,8 @@ impl<K: Kind> Coordinators<K> {
         let mut appends = Vec::new();
         loop {
             let writes = hosted.next_batches();
-            let (before, count) = (store.log(hosted.id).appended_end(), writes.len());
+            let before = store.log(hosted.id).appended_end();
+            let count = writes.len();
             for write in writes {
                 let guard = write.transaction.and_then(|transaction| transaction.guard);
                 let txn = TxnAppend { guard, by_coordinator: true };
@@ -465,7 +466,9 @@ impl<K: Kind> Coordinators<K> {
     /// Carries out the effects of the batch that was just appended, if their records can be joined to its group commit.
     /// Returns true if the state machine got events from these effects.
     fn join_outputs(self: &Rc<Self>, hosted: &Rc<Hosted<K>>) -> bool {
-        let (store, mut left, mut events) = (&self.shard.store, Vec::new(), Vec::new());
+        let store = &self.shard.store;
+        let mut left = Vec::new();
+        let mut events = Vec::new();
         for output in hosted.take_last_outputs() {
             match output {
                 Output::Response(token, ReplyTarget::Append(on_reply), response) => {

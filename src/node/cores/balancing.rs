@@ -27,7 +27,8 @@ pub async fn run(shard: Rc<Shard>, rules: BalanceRules) {
     if spares_first_core(&shard.image(), shard.node_id(), shard.shards) {
         balancer.spare_first_core();
     }
-    let (mut cpu_nanos, mut measured_at) = (vec![0; shard.shards], shard.runtime.now());
+    let mut cpu_nanos = vec![0; shard.shards];
+    let mut measured_at = shard.runtime.now();
     loop {
         shard.runtime.sleep(interval).await;
         let Some((placed, topics)) = partition_loads(&shard, &mut cpu_nanos).await else { return };
@@ -47,7 +48,9 @@ pub async fn run(shard: Rc<Shard>, rules: BalanceRules) {
 
 /// Returns the check whether `coreline.max.cores` lets a partition go to a core. Topics that are moving for it are left alone.
 fn within_limits(shard: &Shard) -> impl FnMut(&Placed, u16) -> bool + use<> {
-    let (image, node, mut known) = (shard.image(), shard.node_id(), BTreeMap::new());
+    let image = shard.image();
+    let node = shard.node_id();
+    let mut known = BTreeMap::new();
     move |one: &Placed, to: u16| {
         let topic = image.topic_by_id(one.partition.topic).filter(|topic| has_rules(&topic.configs));
         topic.is_none_or(|topic| {
@@ -71,7 +74,9 @@ pub fn loads_of_core(shard: &Shard) -> LoadSummary {
 /// `cpu_nanos` has the CPU time of each shard at the last call. Returns `None` if the node stops.
 async fn partition_loads(shard: &Rc<Shard>, cpu_nanos: &mut [u64]) -> Option<(Vec<Placed>, TopicLoads)> {
     let replies = join_all(ShardId::all(shard.shards).map(|to| shard.mesh.call(to, Request::PartitionLoads))).await;
-    let (mut loads, mut placed, mut topics) = (Vec::new(), Vec::new(), TopicLoads::default());
+    let mut loads = Vec::new();
+    let mut placed = Vec::new();
+    let mut topics = TopicLoads::default();
     for (core, reply) in (0_u16..).zip(replies) {
         match reply {
             Ok(Reply::PartitionLoads(part)) => {

@@ -105,7 +105,8 @@ impl Spreader {
     /// # Panics
     /// If the board has no such shard, or the period is 0.
     pub(crate) fn new(here: ShardId, board: LoadBoard, period: Duration) -> Self {
-        let (here, period_nanos) = (usize::from(here.0), u64::try_from(period.as_nanos()).unwrap_or(u64::MAX));
+        let here = usize::from(here.0);
+        let period_nanos = u64::try_from(period.as_nanos()).unwrap_or(u64::MAX);
         assert!(here < board.0.len() && period_nanos > 0, "shard {here} of {}, period {period:?}", board.0.len());
         let caused = vec![Load::default(); board.0.len()];
         Self { here, board, period_nanos, connections: Load::default(), caused }
@@ -182,7 +183,8 @@ impl Spreader {
         let inviting = cores.filter(|(_, core)| core.invites_in.load(Relaxed) == self.connections.period);
         let (there, _, Reverse(to)) =
             inviting.map(|(id, core)| (load_of(core), Reverse(uses(id)), Reverse(id))).min()?;
-        let (here, own) = (load_of(&self.board.0[self.here]), connection.load.average);
+        let here = load_of(&self.board.0[self.here]);
+        let own = connection.load.average;
         let is_better = here.saturating_sub(there) > (own + own / 2).max(here / GAP_PART);
         Some(to).filter(|to| is_better && usize::from(to.0) != self.here)
     }

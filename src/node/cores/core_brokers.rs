@@ -45,7 +45,8 @@ impl CoreBrokers {
             ));
         }
         if config.node_id >= CORE_ID_STEP {
-            let (id, step) = (config.node_id, CORE_ID_STEP);
+            let id = config.node_id;
+            let step = CORE_ID_STEP;
             return Err(format!(
                 "node.id={id}: with coreline.core.port it must be below {step}, because core n has the id node.id + {step} * n"
             ));

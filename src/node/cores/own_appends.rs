@@ -29,7 +29,8 @@ pub async fn append_as_leader(
     if let Some(shortfall) = shard.write_refusals.of_id(&shard.config, &image, id) {
         return Err(CommandError::new(ErrorCode::NotEnoughReplicas, shortfall.to_string()));
     }
-    let (now_ms, within) = (shard.runtime.wall_ms(), Some(within));
+    let now_ms = shard.runtime.wall_ms();
+    let within = Some(within);
     let wrap =
         |batches| PartitionRequest::Append(AppendRequest { acks: Acks::All, now_ms, batches, within, is_light: false });
     let unwrap = |reply| match reply {

@@ -169,7 +169,8 @@ fn command_for(
     handed: &Handed,
     to: u16,
 ) -> Result<Command, CommandError> {
-    let (broker, partition_epoch) = (shard.node_id(), found.partition_epoch);
+    let broker = shard.node_id();
+    let partition_epoch = found.partition_epoch;
     let role = match found.replicas.len() {
         1 => Role::Alone,
         _ if found.leader == broker => Role::Leader,
@@ -213,7 +214,8 @@ async fn commit(
     (partition, to): (PartitionId, u16),
     command: Command,
 ) -> Result<(), CommandError> {
-    let (mut is_in_doubt, mut told) = (false, String::new());
+    let mut is_in_doubt = false;
+    let mut told = String::new();
     loop {
         let (error, is_final) = match controller.submit(command.clone()).await {
             Ok(Outcome::Moved(Ok(()))) => return Ok(()),
@@ -260,7 +262,8 @@ pub async fn carry_out(
     on_handed_over: impl Fn(PartitionId),
     on_staying: impl Fn(PartitionId),
 ) -> MoveStepResult {
-    let (gate, store) = (&shard.gate, &shard.store);
+    let gate = &shard.gate;
+    let store = &shard.store;
     match step {
         MoveStep::Close { partition, owner } => {
             gate.close(partition);
@@ -308,7 +311,8 @@ async fn hand_over(shard: &Rc<Shard>, partition: PartitionId, on_handed_over: im
         return Err(CommandError::new(ErrorCode::UnknownTopicOrPartition, message));
     };
     // Requests of other shards may still run although their clients have disconnected.
-    let (finished, too_long) = (pin!(shard.gate.remote_requests_finished()), pin!(shard.runtime.sleep(CLOSE_WITHIN)));
+    let finished = pin!(shard.gate.remote_requests_finished());
+    let too_long = pin!(shard.runtime.sleep(CLOSE_WITHIN));
     if let Either::Right(_) = select(finished, too_long).await {
         shard.store.put_back(withdrawn);
         return Err(timed_out(partition));

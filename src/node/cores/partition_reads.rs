@@ -71,7 +71,8 @@ impl Prepared {
 
 /// Reads partitions in order, until the response is full.
 pub(crate) async fn read_here(shard: &Shard, reads: Vec<PartitionRead>, max_bytes: usize) -> ShardRead {
-    let (store, began) = (&shard.store, shard.runtime.now());
+    let store = &shard.store;
+    let began = shard.runtime.now();
     // Partitions are loaded together, and tiered records downloaded together.
     if reads.len() > 1 {
         let pauses = Pauses::new(&shard.runtime);
@@ -83,9 +84,11 @@ pub(crate) async fn read_here(shard: &Shard, reads: Vec<PartitionRead>, max_byte
     let wanted = reads.iter().fold(0_usize, |sum, read| sum.saturating_add(read.request.max_bytes)).min(max_bytes);
     let reserved = Reserved::new(shard, wanted);
     // A first batch that exceeds the limit of its partition takes nothing from the others.
-    let (mut left, mut all_empty) = (if reserved.own < wanted { reserved.own } else { max_bytes }, true);
-    let (mut results, mut prepared, waits) =
-        (Vec::with_capacity(reads.len()), Prepared::default(), DiskWaits::default());
+    let mut left = if reserved.own < wanted { reserved.own } else { max_bytes };
+    let mut all_empty = true;
+    let mut results = Vec::with_capacity(reads.len());
+    let mut prepared = Prepared::default();
+    let waits = DiskWaits::default();
     let downloaded_by = store.fetch_deadline();
     for (index, &PartitionRead { id, request }) in reads.iter().enumerate() {
         if index >= READ_WITHOUT_PAUSE {

@@ -44,7 +44,10 @@ pub(crate) fn append(
     until_committed: Option<UntilCommitted>,
 ) -> impl Future<Output = AppendReply> + 'static {
     let AppendRequest { acks, now_ms, batches, within, is_light } = request;
-    let (store, runtime, lease, shard) = (&shard.store, &shard.runtime, &shard.lease, shard.id);
+    let store = &shard.store;
+    let runtime = &shard.runtime;
+    let lease = &shard.lease;
+    let shard = shard.id;
     let origin = AppendOrigin { acks, now_ms };
     let tiered_starts = store.tiered_starts(batches.iter().map(|(id, ..)| *id));
     let mut batches = batches.into_iter();
@@ -104,7 +107,8 @@ fn all_within<T>(
     let until = runtime.now().plus(time);
     async move {
         let mut timer = pin!(runtime.sleep(until.since(runtime.now())));
-        let (mut results, mut is_over) = (Vec::with_capacity(writes.len()), false);
+        let mut results = Vec::with_capacity(writes.len());
+        let mut is_over = false;
         for write in writes {
             let mut write = pin!(write);
             let done = if is_over {
@@ -136,7 +140,8 @@ async fn write_markers(
     markers: Vec<TxnMarker>,
     within: Option<Duration>,
 ) -> Vec<Result<Offset, AppendError>> {
-    let (store, now_ms) = (&shard.store, shard.runtime.wall_ms());
+    let store = &shard.store;
+    let now_ms = shard.runtime.wall_ms();
     let Some(time) = within else { return store.write_txn_markers(markers, now_ms).await };
     let write = |marker| {
         let written = store.write_txn_markers(vec![marker], now_ms);
@@ -166,7 +171,8 @@ async fn concurrently<Q, A, F: Future<Output = A>>(
     items: Vec<Q>,
     answer: impl FnMut(Q) -> F,
 ) -> Vec<A> {
-    let (pauses, mut answers) = (Pauses::new(tasks), Vec::with_capacity(items.len()));
+    let pauses = Pauses::new(tasks);
+    let mut answers = Vec::with_capacity(items.len());
     let mut found = stream::iter(items).map(answer).buffered(at_once);
     while let Some(answer) = found.next().await {
         answers.push(answer);
@@ -178,7 +184,9 @@ async fn concurrently<Q, A, F: Future<Output = A>>(
 
 /// Answers a request for partitions of this shard.
 async fn answer(shard: &Shard, request: PartitionRequest) -> PartitionReply {
-    let (store, now_ms, many) = (&shard.store, shard.runtime.wall_ms(), (&shard.runtime, CONCURRENT_MAX));
+    let store = &shard.store;
+    let now_ms = shard.runtime.wall_ms();
+    let many = (&shard.runtime, CONCURRENT_MAX);
     match request {
         PartitionRequest::Append(request) => {
             PartitionReply::Appended(append(shard, request, shard.runtime.now(), None).await)
@@ -278,7 +286,8 @@ pub async fn scatter<Q, A>(
     unwrap: impl Fn(PartitionReply) -> Vec<A>,
     stopping: impl Fn() -> A,
 ) -> Vec<A> {
-    let (count, pauses) = (items.len(), Pauses::new(&shard.runtime));
+    let count = items.len();
+    let pauses = Pauses::new(&shard.runtime);
     let checked = |reply: Option<PartitionReply>, count: usize| {
         let answers = reply.map_or_else(|| std::iter::repeat_with(&stopping).take(count).collect(), &unwrap);
         assert_eq!(answers.len(), count, "an answer for each item");
@@ -298,7 +307,8 @@ pub async fn scatter<Q, A>(
         pauses.step().await;
     }
     let calls = by_shard.into_iter().map(|(to, items)| {
-        let (count, request) = (items.len(), wrap(items));
+        let count = items.len();
+        let request = wrap(items);
         async move { (to, checked(send(shard, to, request).await, count).into_iter()) }
     });
     let mut answers: BTreeMap<ShardId, _> = join_all(calls).await.into_iter().collect();
@@ -343,7 +353,8 @@ async fn send(shard: &Shard, to: ShardId, request: PartitionRequest) -> Option<P
     if to == shard.id {
         return Some(answer(shard, request).await);
     }
-    let (timeline, sent) = (shard.current_request.timeline(), shard.runtime.now());
+    let timeline = shard.current_request.timeline();
+    let sent = shard.runtime.now();
     let quota = TimeQuota::of_request();
     // A deletion waits for a silent replica as long as its client likes. New metadata, which may end that, come as a
     // call, too: there must be a credit for it.

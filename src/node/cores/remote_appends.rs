@@ -81,7 +81,8 @@ pub fn serve(shard: &Shard, from: ShardId, id: u64, request: AppendRequest, quot
     let arrived = shard.runtime.now();
     let appending = append(shard, request, arrived, Some(Rc::new(until_committed)));
     quota.count_since(arrived.nanos, || shard.runtime.now().nanos);
-    let (runtime, mesh) = (shard.runtime.clone(), shard.mesh.clone());
+    let runtime = shard.runtime.clone();
+    let mesh = shard.mesh.clone();
     let _detached = shard.runtime.spawn(TaskGroup::Requests, "replicated-append", async move {
         let mut appending = pin!(appending);
         let takes_long = async {

@@ -515,12 +515,14 @@ impl FetchHandler {
         timeline: &mut Timeline,
         request_timeline: &RequestTimeline,
     ) {
-        let (runtime, pauses) = (&self.shard.runtime, &Pauses::new(&self.shard.runtime));
+        let runtime = &self.shard.runtime;
+        let pauses = &Pauses::new(&self.shard.runtime);
         let mut now = runtime.now();
         timeline.mark(Stage::Parse, now.nanos);
         let mut deadline = now.plus(limits.max_wait);
         let mut due: BTreeSet<ShardId> = items.iter().filter_map(|i| i.target.map(|(shard, _)| shard)).collect();
-        let (first_index, mut was_woken) = (image_index, false);
+        let first_index = image_index;
+        let mut was_woken = false;
         loop {
             pauses.after(items.len()).await;
             let entered = self.enter_gate(items, limits, &mut image_index, &mut due).await;
@@ -642,7 +644,8 @@ impl FetchHandler {
         pauses: &Pauses<'_>,
     ) -> Duration {
         let expected = if only_changed { 0 } else { items.len() };
-        let (mut places, mut reads) = (Vec::with_capacity(expected), Vec::with_capacity(expected));
+        let mut places = Vec::with_capacity(expected);
+        let mut reads = Vec::with_capacity(expected);
         for (place, item) in items.iter().enumerate() {
             if let Some((shard, mut read)) = item.target
                 && due.contains(&shard)
@@ -721,7 +724,8 @@ fn end_pause(items: &mut [Item]) -> BTreeSet<ShardId> {
 /// Drops records beyond the size limit. Each shard has applied the limit to its own partitions only, so the partitions
 /// of all shards may exceed it. The first records stay, whatever their size.
 fn apply_size_limit(items: &mut [Item], max_bytes: usize) {
-    let (mut left, mut is_first) = (max_bytes, true);
+    let mut left = max_bytes;
+    let mut is_first = true;
     for item in items {
         let len = item.len();
         if len == 0 {

@@ -66,7 +66,8 @@ pub struct Watches {
 
 impl std::fmt::Debug for Watches {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (watched, waiting) = (self.watched.borrow().len(), self.waiting.borrow().len());
+        let watched = self.watched.borrow().len();
+        let waiting = self.waiting.borrow().len();
         f.debug_struct("Watches").field("watched", &watched).field("waiting", &waiting).finish_non_exhaustive()
     }
 }
@@ -89,7 +90,9 @@ impl Waiter {
 impl Watches {
     /// Creates the watches of `shard`, and subscribes to its high watermarks.
     pub(super) fn new(shard: &Rc<Shard>) -> Rc<Self> {
-        let (runtime, mesh, store) = (shard.runtime.clone(), shard.mesh.clone(), Rc::clone(&shard.store));
+        let runtime = shard.runtime.clone();
+        let mesh = shard.mesh.clone();
+        let store = Rc::clone(&shard.store);
         let post = move |to: ShardId, event: Event| {
             let mesh = mesh.clone();
             let _detached = runtime.spawn(TaskGroup::Requests, "watch-event", async move {

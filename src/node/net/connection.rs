@@ -335,7 +335,8 @@ impl<S: Stream> Connection<S> {
                 let bytes_max = gate.request_bytes_max().unwrap_or(usize::MAX).min(shard.request_bytes_max);
                 frames.limit(bytes_max, gate.expected());
             }
-            let (reads, core_nanos) = (frames.reads(), Cell::new(0));
+            let reads = frames.reads();
+            let core_nanos = Cell::new(0);
             let peer = Peer { runtime, stream: &self.stream, last_active: &self.last_active };
             let frame = match self.gate.as_ref().and_then(|gate| gate.time_left(runtime)) {
                 // Boxed, because most connections have authenticated, or need not.
@@ -420,12 +421,15 @@ impl<S: Stream> Connection<S> {
         frames: &mut FrameReader,
         (quota, wait): (QuotaKey, Duration),
     ) -> Result<(), FrameError> {
-        let (runtime, muted) = (&shard.runtime, &shard.meters.muted[quota as usize]);
-        let (until, mut result) = (runtime.now().plus(wait), Ok(()));
+        let runtime = &shard.runtime;
+        let muted = &shard.meters.muted[quota as usize];
+        let until = runtime.now().plus(wait);
+        let mut result = Ok(());
         muted.set(muted.get() + 1);
         // Earlier requests may still wait for their group commit. Meanwhile the node may have been told to stop.
         if self.pipeline.drained().await && !self.closing.get() {
-            let (waited, closed) = (pin!(runtime.sleep(until.since(runtime.now()))), pin!(self.pipeline.closed()));
+            let waited = pin!(runtime.sleep(until.since(runtime.now())));
+            let closed = pin!(self.pipeline.closed());
             let ended = pin!(frames.ended(&self.stream));
             if let Either::Right((error, _)) = select(select(waited, closed), ended).await {
                 result = Err(error);
@@ -478,7 +482,8 @@ impl<S: Stream> Connection<S> {
             return Box::pin(self.log_in(shard, gate, message)).await.map(|()| None);
         }
         let request = Request::parse(&mut bytes).map_err(Close::because)?;
-        let (key, info) = (request.api.key, RequestInfo::of(&request, SIZE_LEN + size));
+        let key = request.api.key;
+        let info = RequestInfo::of(&request, SIZE_LEN + size);
         if self.session.borrow().client_id.is_none() {
             self.session.borrow_mut().client_id.clone_from(&info.client_id);
         }
@@ -504,7 +509,8 @@ impl<S: Stream> Connection<S> {
             }
         }
         let (rights, usage) = self.begin(shard, &request, size, core_nanos);
-        let (session, presence) = (Rc::clone(&self.session), self.presence.clone());
+        let session = Rc::clone(&self.session);
+        let presence = self.presence.clone();
         let context =
             RequestContext { request, session, timeline, rights: rights.clone(), usage: usage.clone(), presence };
         let handled = {
@@ -514,8 +520,8 @@ impl<S: Stream> Connection<S> {
         usage.count_time(runtime);
         let refused = rights.take_refused();
         if !refused.is_empty() {
-            let (principal, client_id) =
-                (Arc::clone(&self.session.borrow().identity.principal), info.client_id.clone());
+            let principal = Arc::clone(&self.session.borrow().identity.principal);
+            let client_id = info.client_id.clone();
             let actor = Actor { address: self.peer(), client_id, principal, api: key.name(), is_http: false };
             audit::denied(shard.service.audit(), &actor, refused);
         }
@@ -662,8 +668,10 @@ impl<S: Stream> Connection<S> {
     {
         if self.writer.borrow().is_none() {
             let connection = Rc::clone(self);
-            let (runtime, latencies) = (shard.runtime.clone(), Rc::clone(&shard.latencies));
-            let (meters, security) = (Rc::clone(&shard.meters), Arc::clone(&shard.security));
+            let runtime = shard.runtime.clone();
+            let latencies = Rc::clone(&shard.latencies);
+            let meters = Rc::clone(&shard.meters);
+            let security = Arc::clone(&shard.security);
             // The task ends when the pipeline is closed.
             let writer = shard.runtime.spawn(V::GROUP, "connection-writer", async move {
                 connection.write_responses(runtime, latencies, meters, security).await;
@@ -787,7 +795,8 @@ async fn login_within(
     left: Duration,
     next: impl Future<Output = Result<Frame, FrameError>>,
 ) -> Result<Frame, End> {
-    let (next, end) = (pin!(next), pin!(runtime.sleep(left)));
+    let next = pin!(next);
+    let end = pin!(runtime.sleep(left));
     // The end also counts if a request is there already: a client that always has one would stay for ever.
     if !left.is_zero()
         && let Either::Left((frame, _)) = select(next, end).await

@@ -241,7 +241,8 @@ impl FrameReader {
         // Another large frame probably follows. Its first bytes are copied out of the shared buffer, so keep that small.
         self.room = QUIET_BUFFER;
         while frame.len() < size {
-            let (received, memory) = (frame.len(), &self.memory);
+            let received = frame.len();
+            let memory = &self.memory;
             if received == frame.capacity() {
                 let least = (size - received).min(WAKE_BYTES_MAX);
                 reading.wait(memory, peer, received, least, async |least| peer.stream.readable(least).await).await?;
@@ -351,7 +352,8 @@ impl Reading {
             return Ok(sent(least).await?);
         }
         if self.over_limit_until.is_none() && !memory.is_wanted() {
-            let (sent, wanted) = (pin!(sent(least)), pin!(memory.wanted()));
+            let sent = pin!(sent(least));
+            let wanted = pin!(memory.wanted());
             if let Either::Left((result, _)) = select(sent, wanted).await {
                 return Ok(result?);
             }
@@ -360,7 +362,8 @@ impl Reading {
             let now = peer.runtime.now();
             let time =
                 self.over_limit_until.map_or(self.progress_time, |until| until.since(now).min(self.progress_time));
-            let (sent, too_long) = (pin!(sent(least.min(PROGRESS_BYTES))), pin!(peer.runtime.sleep(time)));
+            let sent = pin!(sent(least.min(PROGRESS_BYTES)));
+            let too_long = pin!(peer.runtime.sleep(time));
             match select(sent, too_long).await {
                 Either::Left((result, _)) => return Ok(result?),
                 Either::Right(_) if self.over_limit_until.is_some() || memory.is_wanted() => {

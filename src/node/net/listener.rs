@@ -192,8 +192,10 @@ pub async fn serve<V: Service>(
     let mut stop = pin!(stop);
     assert!(!listeners.is_empty(), "a node has a listener");
     let accepting = pin!(join_all(listeners.iter().map(|listener| server.accept(listener))));
-    let (receiving, closing_idle) = (pin!(server.receive()), pin!(server.close_idle()));
-    let (publishing, closing_deleted) = (pin!(server.publish_load()), pin!(server.close_deleted()));
+    let receiving = pin!(server.receive());
+    let closing_idle = pin!(server.close_idle());
+    let publishing = pin!(server.publish_load());
+    let closing_deleted = pin!(server.close_deleted());
     let closing = select(closing_idle, closing_deleted);
     select(select(select(accepting, publishing), select(receiving, closing)), &mut stop).await;
     if let Some(mover) = &server.options.mover {
@@ -202,7 +204,8 @@ pub async fn serve<V: Service>(
     server.has_stopped.set(true);
     server.connections.for_each(Connection::close_soon);
     server.service.end_waits();
-    let (all_closed, too_long) = (pin!(server.connections.all_closed()), pin!(server.runtime.sleep(STOP_WAIT)));
+    let all_closed = pin!(server.connections.all_closed());
+    let too_long = pin!(server.runtime.sleep(STOP_WAIT));
     if matches!(select(all_closed, too_long).await, Either::Right(_)) {
         server.connections.for_each(Connection::close_now);
     }
@@ -211,8 +214,11 @@ pub async fn serve<V: Service>(
 impl<V: Service> Server<V> {
     async fn accept(self: &Rc<Self>, listener: &OpenListener) {
         let OpenListener { socket, id, core } = listener;
-        let (runtime, slots, security) = (&self.runtime, &self.options.slots, &self.options.limits.security);
-        let (mut full_lines, mut error_lines) = (LineLimit::new(1, WARN_EVERY), LineLimit::new(1, WARN_EVERY));
+        let runtime = &self.runtime;
+        let slots = &self.options.slots;
+        let security = &self.options.limits.security;
+        let mut full_lines = LineLimit::new(1, WARN_EVERY);
+        let mut error_lines = LineLimit::new(1, WARN_EVERY);
         let has_line = |lines: &mut LineLimit| lines.count(runtime.now().since_start(), 1).0;
         loop {
             if let Some(full) = slots.full(*id) {
@@ -264,7 +270,8 @@ impl<V: Service> Server<V> {
     /// # Errors
     /// The address has too many connections, or opens them too fast: the connection must be closed after this time.
     async fn admit(&self, listener: ListenerId, address: IpAddr) -> Result<ConnectionSlot, Duration> {
-        let (runtime, slots) = (&self.runtime, &self.options.slots);
+        let runtime = &self.runtime;
+        let slots = &self.options.slots;
         let security = &self.options.limits.security;
         let counted =
             self.service.look(|image| security.count_connection(&image.security.quotas, address, runtime.now()));

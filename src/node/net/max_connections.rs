@@ -137,7 +137,8 @@ impl ConnectionSlots {
     }
 
     fn full_with(&self, listener: ListenerId, counts: &Counts) -> Option<Full> {
-        let (rules, own) = (&self.0.rules, self.rules_of(listener));
+        let rules = &self.0.rules;
+        let own = self.rules_of(listener);
         if let Some(own) = own.filter(|own| counts.listeners[listener.0].open >= own.max) {
             return Some(Full::Listener(own.max));
         }

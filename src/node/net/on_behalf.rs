@@ -94,7 +94,8 @@ pub(crate) fn answer_counted<'a, V: Service>(
             return Err(Close::because(format!("{} requires a dedicated connection", key.name())));
         }
         let client = session.client(&request);
-        let (session, timeline) = (Rc::new(RefCell::new(session)), Timeline::unstamped());
+        let session = Rc::new(RefCell::new(session));
+        let timeline = Timeline::unstamped();
         let context =
             RequestContext { request, session, timeline, rights: rights.clone(), usage, presence: Presence::default() };
         let handled = service.handle(context, bytes, memory).await?;

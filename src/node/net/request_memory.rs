@@ -279,7 +279,8 @@ impl Reservation {
                 self.kind = Kind::OverLimit(permit);
                 return;
             }
-            let (freed, poll) = (pin!(memory.freed.notified()), pin!(clock.sleep(PERMIT_POLL)));
+            let freed = pin!(memory.freed.notified());
+            let poll = pin!(clock.sleep(PERMIT_POLL));
             select(freed, poll).await;
         }
     }

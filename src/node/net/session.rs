@@ -74,7 +74,11 @@ impl Session {
     /// Creates the session of a connection that was just accepted.
     pub fn new(peer: SocketAddr, identity: Identity, listener: ListenerId, core: Option<ShardId>) -> Self {
         let host = Arc::from(format!("/{}", peer.ip()));
-        let (software, login, home, fetch_sessions, touched) = (None, None, None, Vec::new(), Touched::default());
+        let software = None;
+        let login = None;
+        let home = None;
+        let fetch_sessions = Vec::new();
+        let touched = Touched::default();
         let gives_way = false;
         Self {
             peer,
@@ -101,7 +105,8 @@ impl Session {
 
     /// Returns the client of a request.
     pub fn client(&self, request: &Request) -> RequestClient {
-        let (id, principal) = (request.header.client_id.clone(), Arc::clone(&self.identity.principal));
+        let id = request.header.client_id.clone();
+        let principal = Arc::clone(&self.identity.principal);
         RequestClient { address: self.peer, id, principal, api: request.api.key, is_http: self.gives_way }
     }
 

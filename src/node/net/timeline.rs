@@ -120,7 +120,8 @@ impl CurrentRequest {
 
     /// Notes the waits of one shard's read for the fetch that is being polled.
     pub(crate) fn waited_for_disk(&self, waits: DiskWaits) {
-        let (budget, device) = (waits.budget.get(), waits.device.get());
+        let budget = waits.budget.get();
+        let device = waits.device.get();
         if !device.is_zero()
             && let Some(request) = &*self.0.borrow()
             && budget + device > request.disk_waits.get().iter().sum::<Duration>()

@@ -188,11 +188,13 @@ impl ProduceHandler {
     ) -> Result<Handled, Close> {
         let listener = context.listener();
         let RequestContext { request, session, mut timeline, rights, .. } = context;
-        let (request_bytes, copied) = (body.len(), &self.shard.meters.batch_copied_bytes);
+        let request_bytes = body.len();
+        let copied = &self.shard.meters.batch_copied_bytes;
         let mut produce = produce::parse(&request, body).map_err(Close::because)?;
         copied.set(copied.get() + separate_batches(&mut produce, request_bytes) as u64);
         let transactional_id = produce.transactional_id.take();
-        let (acks, timeout_ms) = (produce.acks, u64::try_from(produce.timeout_ms).unwrap_or(0));
+        let acks = produce.acks;
+        let timeout_ms = u64::try_from(produce.timeout_ms).unwrap_or(0);
         let weight = Weight::of(&self.shard, &mut session.borrow_mut(), &request, request_bytes);
         let rule = AckRule { acks, timeout: Duration::from_millis(timeout_ms), is_light: weight.is_light() };
         let checks = Checks {
@@ -369,10 +371,12 @@ impl ProduceHandler {
             now = runtime.now();
             timeline.mark(Stage::Hop, now.nanos);
         }
-        let (now_ms, by_target) = (runtime.wall_ms(), std::mem::take(&mut routed.by_target));
+        let now_ms = runtime.wall_ms();
+        let by_target = std::mem::take(&mut routed.by_target);
         let mut permits = permits.into_iter();
         let send = |(target, TargetBatches { places, batches }): (Target, TargetBatches)| -> PendingAppend {
-            let (request, until_committed) = (rule.request(target, now_ms, batches), routed.until_committed(target));
+            let request = rule.request(target, now_ms, batches);
+            let until_committed = routed.until_committed(target);
             if target.shard == self.shard.id {
                 let appending = append(&self.shard, request, now, until_committed);
                 return (places, Box::pin(async move { Some((appending.await, None)) }));

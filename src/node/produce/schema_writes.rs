@@ -22,7 +22,8 @@ pub(super) fn record_after(
     let watch = |(places, outcome): PendingAppend| -> PendingAppend {
         let own: Vec<_> =
             places.iter().enumerate().filter_map(|(at, place)| Some((at, batches.remove(place)?))).collect();
-        let (shard, actor) = (Rc::clone(shard), actor.clone());
+        let shard = Rc::clone(shard);
+        let actor = actor.clone();
         let recorded = async move {
             let outcome = outcome.await;
             for (at, batch) in own {

@@ -106,7 +106,8 @@ impl ProduceHandler {
         }
         let items = batches.iter().map(|batch| (batch.target.shard, (batch.id, batch.producer))).collect();
         let states = txn_states(&self.shard, items).await;
-        let (mut unverified, mut refused) = (Vec::new(), Vec::new());
+        let mut unverified = Vec::new();
+        let mut refused = Vec::new();
         for (batch, state) in batches.into_iter().zip(states) {
             match state {
                 Ok(TxnState::Ongoing) => {}
@@ -182,7 +183,8 @@ impl ProduceHandler {
         }
         let batches = routed.by_target.values().flat_map(|of_target| &of_target.batches);
         let bytes = batches.map(|(_, batch, _)| batch.len()).sum();
-        let (shard, now_ms) = (Rc::clone(&self.shard), self.shard.runtime.wall_ms());
+        let shard = Rc::clone(&self.shard);
+        let now_ms = self.shard.runtime.wall_ms();
         let places: Vec<_> = routed.by_target.values().flat_map(|of_target| of_target.places.iter().copied()).collect();
         let append_all = move |added: Result<(), ErrorCode>| -> Result<Vec<PendingAppend>, (ErrorCode, RoutedBatches)> {
             if let Err(code) = added {

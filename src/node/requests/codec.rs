@@ -55,7 +55,8 @@ impl<'a> Codec<'a> {
     /// Decodes a request for a handler that records its stages itself.
     pub(crate) async fn decode_untimed<T: CodecRequest + Send + 'static>(&self) -> Result<T, Close> {
         let decoded = if self.is_huge {
-            let (request, body) = (self.request.clone(), self.body.take());
+            let request = self.request.clone();
+            let body = self.body.take();
             Box::pin(self.shard.off_core(move || codec::decode(&request, body))).await
         } else {
             codec::decode(self.request, self.body.take())

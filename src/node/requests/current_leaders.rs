@@ -99,7 +99,8 @@ impl<'a> CurrentLeaders<'a> {
         let Ok(leader) = self.view.leader(partition) else { return Some((-1, epoch)) };
         let id = leader.id.0;
         if !self.named.iter().any(|endpoint| endpoint.id == id) {
-            let (host, rack) = (leader.host.clone(), leader.rack.clone());
+            let host = leader.host.clone();
+            let rack = leader.rack.clone();
             self.named.push(NodeEndpoint { id, host, port: leader.port, rack });
         }
         Some((id, epoch))

@@ -93,8 +93,10 @@ impl AccessTokens {
 /// Asks an identity provider for a token.
 fn request(endpoint: &TokenEndpoint) -> Result<IssuedToken, String> {
     let TokenEndpoint { url, credentials, connect_within, answer_within, tls, proxy } = endpoint;
-    let (connect_within, answer_within) = (*connect_within, *answer_within);
-    let (authorization, form) = (Some(credentials.authorization()), Some(credentials.body()));
+    let connect_within = *connect_within;
+    let answer_within = *answer_within;
+    let authorization = Some(credentials.authorization());
+    let form = Some(credentials.body());
     let answer =
         ProviderRequest { url, tls, proxy: proxy.as_ref(), connect_within, answer_within, authorization, form }.send();
     let issued = answer.and_then(|(status, body)| read_answer(status, &body));

@@ -30,7 +30,9 @@ pub fn log_refused(principal: &Principal, peer: SocketAddr, api: &'static str, r
 
 /// Records what a request was denied.
 pub(crate) fn denied(audit: Option<&Recorder>, actor: &Actor, refused: Vec<Refused>) {
-    let (principal, peer, api) = (&actor.principal, actor.address, actor.api);
+    let principal = &actor.principal;
+    let peer = actor.address;
+    let api = actor.api;
     for refused in refused {
         audit.iter().for_each(|audit| audit.denied(actor, &refused));
         let Refused { operation, kind, name, others } = refused;
@@ -42,7 +44,8 @@ pub(crate) fn denied(audit: Option<&Recorder>, actor: &Actor, refused: Vec<Refus
             tracing::info!("not authorized: {silent} more denials were not logged");
         }
         if has_line {
-            let (operation, kind) = (operation.name(), kind.name());
+            let operation = operation.name();
+            let kind = kind.name();
             tracing::info!(%principal, client = %peer, api, operation, resource = kind, name, "not authorized");
         }
     }
@@ -50,12 +53,13 @@ pub(crate) fn denied(audit: Option<&Recorder>, actor: &Actor, refused: Vec<Refus
 
 /// Records what a request has changed outside the metadata. The node's log gets no line for a change that has failed.
 pub fn changed(audit: Option<&Recorder>, actor: &Actor, changes: Changes) {
-    let (client, client_id) = (actor.address, actor.client_id.as_deref());
+    let client = actor.address;
+    let client_id = actor.client_id.as_deref();
     let principal = (*actor.principal != Principal::anonymous()).then(|| actor.principal.to_string());
     let mut made = changes.all().iter().filter(|change| !change.status.is_failure());
     for Change { action, name, details, status } in made.by_ref().take(CHANGE_LINES_MAX) {
-        let (resource, details) =
-            (format!("{} {name}", action.resource), Some(details.as_str()).filter(|d| !d.is_empty()));
+        let resource = format!("{} {name}", action.resource);
+        let details = Some(details.as_str()).filter(|d| !d.is_empty());
         let doubt =
             if *status == Status::Unknown { ": the request timed out; the change may still be applied" } else { "" };
         tracing::info!(resource, details, %client, client_id, principal = principal.as_deref(), "{}{doubt}", action.title);

@@ -138,7 +138,8 @@ struct Keeper {
 
 impl Keeper {
     fn run(mut self, asked: &Receiver<Waiting>) {
-        let (begun, mut plan) = (Instant::now(), RefreshPlan::new(self.source.times));
+        let begun = Instant::now();
+        let mut plan = RefreshPlan::new(self.source.times);
         if self.newest.known().has_keys() {
             plan.fetched(Duration::ZERO, true);
         }
@@ -200,8 +201,10 @@ fn fetch(source: &KeySource) -> Result<KeySet, String> {
     let answer = match &source.address {
         Address::File(path) => std::fs::read(path).map_err(|cause| format!("it cannot be read: {cause}")),
         Address::Url(url) => {
-            let (connect_within, answer_within) = (ANSWER_WITHIN, ANSWER_WITHIN);
-            let (tls, proxy) = (&source.tls, source.proxy.as_ref());
+            let connect_within = ANSWER_WITHIN;
+            let answer_within = ANSWER_WITHIN;
+            let tls = &source.tls;
+            let proxy = source.proxy.as_ref();
             let request =
                 ProviderRequest { url, tls, proxy, connect_within, answer_within, authorization: None, form: None };
             request.send_for_keys().and_then(|(status, body)| match status {

@@ -33,7 +33,8 @@ impl LimitedLog {
     /// Logs why a client was refused, or counts it.
     pub(super) fn log(&self, runtime: &Runtime, peer: SocketAddr, why: &str) {
         if let Some(rest) = self.note(runtime.now(), peer, why) {
-            let (this, clock) = (self.clone(), runtime.clone());
+            let this = self.clone();
+            let clock = runtime.clone();
             drop(runtime.spawn(TaskGroup::Background, "limited log", async move {
                 clock.sleep(rest).await;
                 this.log_others(clock.now());

@@ -38,7 +38,8 @@ impl MissingClaimLog {
         if !roles.is_claim_missing(&token.claims) {
             return;
         }
-        let (claim, user) = (roles.claim(), token.user.chars().take(LOGGED_CHARS).collect::<String>());
+        let claim = roles.claim();
+        let user = token.user.chars().take(LOGGED_CHARS).collect::<String>();
         if self.0.lock().unwrap_or_else(PoisonError::into_inner).is_due(claim, &user, now_ms) {
             tracing::warn!(
                 user = user.as_str(),

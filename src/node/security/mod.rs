@@ -110,7 +110,8 @@ impl ServerSecurity {
         let passwords = listeners.iter().map(|_| PasswordGuard::default()).collect();
         let is_plain = listeners.iter().all(|listener| *listener == ListenerSecurity::default());
         let listeners = if is_plain { Vec::new() } else { listeners.into_iter().map(Arc::new).collect() };
-        let (authorizer, loaded) = (authorizer.map(Arc::new), OnceLock::new());
+        let authorizer = authorizer.map(Arc::new);
+        let loaded = OnceLock::new();
         let closed = LimitedLog::of("connection closed");
         Arc::new(Self {
             listeners,
@@ -150,7 +151,9 @@ impl ServerSecurity {
     /// # Errors
     /// Says what is wrong with a file, and what to do.
     pub async fn load(&self, helpers: &Blocking) -> Result<(), String> {
-        let (mut tls, mut issuers, mut tickets) = (Vec::with_capacity(self.listeners.len()), Vec::new(), Vec::new());
+        let mut tls = Vec::with_capacity(self.listeners.len());
+        let mut issuers = Vec::new();
+        let mut tickets = Vec::new();
         for settings in &self.listeners {
             tls.push(match &settings.tls {
                 Some(settings) => Some(TlsServer::load(settings, helpers).await?),

@@ -71,7 +71,9 @@ impl Outgoing {
     }
 
     fn to(is_foreign: bool, settings: ClientSecurity, helpers: Blocking) -> Rc<Self> {
-        let (tls, loading, distrust) = (OnceCell::new(), Semaphore::new(1), RefCell::default());
+        let tls = OnceCell::new();
+        let loading = Semaphore::new(1);
+        let distrust = RefCell::default();
         let login = settings.login.clone().map(|login| Arc::new(OwnLogin::new(login)));
         Rc::new(Self { settings, is_foreign, helpers, tls, loading, login, asker: OnceCell::new(), distrust })
     }
@@ -144,7 +146,9 @@ impl Outgoing {
         host: &str,
     ) -> Result<(ClientExchange, Vec<u8>), String> {
         let thread = if login.asks_server() { self.asker().await? } else { &self.helpers };
-        let (login, nonce, now_ms) = (Arc::clone(login), random(runtime), runtime.wall_ms());
+        let login = Arc::clone(login);
+        let nonce = random(runtime);
+        let now_ms = runtime.wall_ms();
         if let Some((settings, is_due)) = login.with_held_token(now_ms) {
             if is_due {
                 let thread = thread.clone();

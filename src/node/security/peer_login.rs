@@ -110,7 +110,8 @@ pub(super) async fn log_in<S: Stream>(
 ) -> Result<Option<Duration>, String> {
     let mechanism = login.mechanism.name();
     let mut dialog = Dialog { stream, received: BytesMut::new(), next_id: 0 };
-    let (mut handshake_version, mut token_version) = (VERSION, VERSION);
+    let mut handshake_version = VERSION;
+    let mut token_version = VERSION;
     if is_foreign {
         let versions = SourceVersions::of(&dialog.ask(API_VERSIONS_VERSION, &ApiVersionsRequest::default()).await?)?;
         let choose = |key| versions.choose(key).map_err(|missing| format!("cannot authenticate with SASL: {missing}"));
@@ -139,7 +140,8 @@ pub(super) async fn log_in<S: Stream>(
             let why = answer.error_message.as_ref().map_or("no reason was given", |message| message.as_str());
             return Err(refused(login, why));
         }
-        let (lifetime_ms, bytes) = (answer.session_lifetime_ms, answer.auth_bytes);
+        let lifetime_ms = answer.session_lifetime_ms;
+        let bytes = answer.auth_bytes;
         let step = helpers.run(move || {
             let next = exchange.next(&bytes);
             (exchange, next)

@@ -58,7 +58,8 @@ impl ProviderRequest<'_> {
     fn send_accepting(&self, media_types: &str) -> Result<(u16, Vec<u8>), String> {
         let parse = |proxy: &HttpProxy| Proxy::parse(&String::from_utf8_lossy(proxy.url.expose()));
         let proxy = self.proxy.map(|proxy| parse(proxy).ok_or("coreline.oauthbearer.proxy.url is not a valid URL"));
-        let (proxy, mut request) = (proxy.transpose()?, request_accepting(self.url, media_types));
+        let proxy = proxy.transpose()?;
+        let mut request = request_accepting(self.url, media_types);
         if let Some(sender) = &self.authorization {
             request = request.header("authorization", sender.expose());
         }

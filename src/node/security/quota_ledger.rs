@@ -81,7 +81,8 @@ impl Ledger {
     /// they get a new one.
     pub(crate) fn owner(&self, key: QuotaKey, limit: QuotaLimit, name: impl Hash) -> Owner {
         let quota = (key.name(), limit.get().to_bits());
-        let (id, shared) = (self.names.hash_one((quota, name)), self.names.hash_one(quota));
+        let id = self.names.hash_one((quota, name));
+        let shared = self.names.hash_one(quota);
         Owner { id, shared, rate: self.windows.rate(key, limit) }
     }
 

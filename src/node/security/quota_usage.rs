@@ -79,7 +79,8 @@ struct Known {
 
 impl Known {
     fn find(ledger: &Arc<Ledger>, quotas: &Arc<Quotas>, identity: &Identity, client_id: Option<&Arc<str>>) -> Self {
-        let (user, id) = (identity.principal.name.as_str(), client_id.map_or("", |id| &**id));
+        let user = identity.principal.name.as_str();
+        let id = client_id.map_or("", |id| &**id);
         let owner = |(key, found): (QuotaKey, ClientLimit)| {
             let name = (found.by_user.then_some(user), found.by_client_id.then_some(id));
             (key, ledger.owner(key, found.limit, name))

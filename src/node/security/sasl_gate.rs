@@ -482,7 +482,8 @@ impl Gate {
         let before = self.login.borrow().proved().map(|_| &**client);
         let has_password = self.mechanism.get() == Some(Mechanism::Plain) && token.len() <= GUESS_BYTES_MAX;
         let guess = has_password.then(|| Guess::of(&token));
-        let (mut login, client) = (self.login.borrow_mut().lend(), Arc::clone(client));
+        let mut login = self.login.borrow_mut().lend();
+        let client = Arc::clone(client);
         let work = move || {
             let step = login.token(&token, &users, &client);
             (login, users.unreadable.take().map_or(step, Err))

@@ -53,7 +53,9 @@ pub fn require_feature(groups: &Groups, feature: &str) -> Result<(), CommandErro
 /// transactions with committed offsets. Their rebalances are counted and logged.
 pub fn start(shard: &Rc<Shard>) -> Rc<Groups> {
     let groups = Coordinators::new(Rc::clone(shard), GroupKind::new(&shard.config));
-    let (log, clock, meters) = (RebalanceLog::default(), shard.runtime.clone(), Rc::clone(&shard.meters));
+    let log = RebalanceLog::default();
+    let clock = shard.runtime.clone();
+    let meters = Rc::clone(&shard.meters);
     groups.on_order(Box::new(move |_, rebalance| {
         meters.rebalances.set(meters.rebalances.get() + 1);
         log.add(clock.now(), &rebalance);
@@ -188,7 +190,8 @@ impl Kind for GroupKind {
 
     fn transaction(request: &Request) -> Option<InTransaction> {
         let Request::TxnOffsetCommit { request, guard, .. } = request else { return None };
-        let (producer_id, producer_epoch) = (ProducerId(request.producer_id.0), ProducerEpoch(request.producer_epoch));
+        let producer_id = ProducerId(request.producer_id.0);
+        let producer_epoch = ProducerEpoch(request.producer_epoch);
         Some(InTransaction { producer_id, producer_epoch, guard: *guard })
     }
 

@@ -41,7 +41,8 @@ impl TopicsView {
             |image: &ClusterImage| -> Vec<_> { image.brokers.iter().map(|(b, r)| (*b, r.rack.clone())).collect() };
         let changed = image.changed_topics(&self.image);
         let has_new_racks = racks(&image) != racks(&self.image);
-        let (has_changed, is_seen) = (!changed.is_empty() || has_new_racks, changed.iter().any(is_seen_by_groups));
+        let has_changed = !changed.is_empty() || has_new_racks;
+        let is_seen = changed.iter().any(is_seen_by_groups);
         let count = |topic: Option<&TopicImage>| topic.map_or(0, |topic| topic.partitions.len());
         for (before, after) in &changed {
             self.partition_count = self.partition_count + count(*after) - count(*before);

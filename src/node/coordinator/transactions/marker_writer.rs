@@ -105,7 +105,9 @@ pub(super) struct MarkerWriter {
 
 impl MarkerWriter {
     pub(super) fn new(transactions: Weak<Transactions>) -> Self {
-        let (queues, newest, last_number) = (RefCell::default(), RefCell::default(), Cell::new(0));
+        let queues = RefCell::default();
+        let newest = RefCell::default();
+        let last_number = Cell::new(0);
         Self { transactions, queues, newest, last_number }
     }
 
@@ -115,7 +117,8 @@ impl MarkerWriter {
         let number = self.last_number.get() + 1;
         self.last_number.set(number);
         let partitions = std::mem::take(&mut order.partitions);
-        let (given, left) = (transactions.shard().runtime.now(), Cell::new(partitions.len()));
+        let given = transactions.shard().runtime.now();
+        let left = Cell::new(partitions.len());
         let order = Rc::new(PendingOrder { coordinator, number, order, given, left, added: RefCell::default() });
         self.newest.borrow_mut().insert(order.key(), number);
         self.gather(&transactions, vec![Part { order, partitions }]);
@@ -153,7 +156,8 @@ impl MarkerWriter {
 
     /// Adds parts to the queues of the brokers that lead their partitions now.
     fn gather(self: &Rc<Self>, transactions: &Rc<Transactions>, parts: Vec<Part>) {
-        let (image, here) = (transactions.shard().image(), transactions.shard().node_id());
+        let image = transactions.shard().image();
+        let here = transactions.shard().node_id();
         for Part { order, partitions } in parts {
             let mut by_broker: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
             for (topic, index) in partitions {
@@ -230,7 +234,8 @@ impl MarkerWriter {
     /// Completes the orders whose last markers were written in this round. Adds what has failed to a later round.
     fn take_codes(self: &Rc<Self>, transactions: &Rc<Transactions>, round: Vec<Part>, codes: Vec<Vec<ErrorCode>>) {
         let shard = transactions.shard();
-        let (image, now) = (shard.image(), shard.runtime.now());
+        let image = shard.image();
+        let now = shard.runtime.now();
         let has_others = image.brokers.len() > 1;
         let mut failed = Vec::new();
         for (Part { order, partitions }, codes) in round.into_iter().zip(codes) {
@@ -255,7 +260,8 @@ impl MarkerWriter {
                 // A coordinator that is being loaded orders the markers again. If it went on before these are written,
                 // they might end the next transaction.
                 if transactions.look_at(order.coordinator, |_| ()).is_some() {
-                    let (id, producer) = (Arc::clone(&order.order.id), order.order.producer);
+                    let id = Arc::clone(&order.order.id);
+                    let producer = order.order.producer;
                     transactions.notify(order.coordinator, Event::MarkersWritten { id, producer });
                 }
             }
@@ -267,7 +273,8 @@ impl MarkerWriter {
 
     /// Adds failed parts to a later round. Others need not wait for them.
     fn retry_later(self: &Rc<Self>, transactions: &Rc<Transactions>, failed: Vec<Part>) {
-        let (this, transactions) = (Rc::clone(self), Rc::clone(transactions));
+        let this = Rc::clone(self);
+        let transactions = Rc::clone(transactions);
         let runtime = transactions.shard().runtime.clone();
         let newest = failed.iter().map(|part| part.order.given).max().unwrap_or_default();
         let pause = (runtime.now().since(newest) / 8).clamp(RETRY, RETRY_MAX);

@@ -32,7 +32,8 @@ pub struct VerifyPartitions {
 /// Has the coordinator add or verify partitions. Returns a code for each partition, in order. `NONE` means that the
 /// coordinator has committed that the partition is in the transaction, or that verification is switched off.
 pub async fn add_or_verify(transactions: &Rc<Transactions>, asked: VerifyPartitions) -> Vec<ErrorCode> {
-    let (shard, image) = (transactions.shard(), transactions.shard().image());
+    let shard = transactions.shard();
+    let image = transactions.shard().image();
     let dynamic = dynamic_values(&image, shard.node_id());
     if asked.verify_only && !shard.config.flag(dynamic, "transaction.partition.verification.enable") {
         return vec![ErrorCode::None; asked.partitions.len()];
@@ -67,7 +68,8 @@ pub async fn add_or_verify(transactions: &Rc<Transactions>, asked: VerifyPartiti
 /// Returns the other broker that runs the coordinator of a transactional id, or the error that nobody runs it now.
 /// Returns `None` if this broker does.
 fn coordinator_elsewhere(transactions: &Transactions, id: &str) -> Option<Result<BrokerId, ErrorCode>> {
-    let (shard, image) = (transactions.shard(), transactions.shard().image());
+    let shard = transactions.shard();
+    let image = transactions.shard().image();
     let (topic, index) = Transactions::holder(&image, id)?;
     let partition = topic.partition(index)?;
     if partition.leader == shard.node_id() {
@@ -102,7 +104,8 @@ impl AddPartitionsOnAppend {
     /// Creates the request. Returns `None` if the partitions must only be verified, or unless all of them and the
     /// coordinator's partition are on this shard and have no other replicas.
     pub(crate) fn new(transactions: &Transactions, asked: &VerifyPartitions) -> Option<Self> {
-        let (shard, image) = (transactions.shard(), transactions.shard().image());
+        let shard = transactions.shard();
+        let image = transactions.shard().image();
         if asked.verify_only {
             return None;
         }

@@ -79,7 +79,8 @@ impl<C: Send + Sync + 'static> CertificateFiles<C> {
             let (changes, newest) = settings.current();
             let versions = versions(&newest);
             let loaded = |from: &TlsSettings| {
-                let (config, trust_store) = (configure(from, make)?, from.trust_store.clone());
+                let config = configure(from, make)?;
+                let trust_store = from.trust_store.clone();
                 Ok::<_, String>(Current { config, trust_store, distrust: None, versions, changes })
             };
             let current = match loaded(&newest) {
@@ -90,7 +91,8 @@ impl<C: Send + Sync + 'static> CertificateFiles<C> {
                 }
                 current => current?,
             };
-            let (current, renewing) = (Mutex::new(current), Mutex::new(()));
+            let current = Mutex::new(current);
+            let renewing = Mutex::new(());
             Ok(Self(Arc::new(Shared { settings, make, current, renewing, looked_at: AtomicU64::new(0) })))
         };
         helpers.run(read).await.map_err(|error| error.to_string())?

@@ -209,7 +209,8 @@ impl Traffic {
                 break;
             }
             let message = messages.split_to(MESSAGE_HEADER + len);
-            let (kind, body) = (HandshakeType::from(kind), &message[MESSAGE_HEADER..]);
+            let kind = HandshakeType::from(kind);
+            let body = &message[MESSAGE_HEADER..];
             if self.rustls.is_tls13() {
                 self.take_message(kind, body, messages.is_empty())?;
             } else {

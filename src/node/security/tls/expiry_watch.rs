@@ -60,9 +60,11 @@ impl ExpiryWatch {
         if config.store_uses().is_empty() {
             return Some(Expiries::new());
         }
-        let (all, config) = (Arc::clone(&self.0), Arc::clone(config));
+        let all = Arc::clone(&self.0);
+        let config = Arc::clone(config);
         let look = move || {
-            let (uses, mut all) = (config.store_uses(), all.lock().unwrap_or_else(PoisonError::into_inner));
+            let uses = config.store_uses();
+            let mut all = all.lock().unwrap_or_else(PoisonError::into_inner);
             all.resize_with(uses.len(), Seen::default);
             let mut found = Expiries::new();
             for (one, seen) in uses.into_iter().zip(all.iter_mut()) {

@@ -94,7 +94,8 @@ async fn await_verdict(
     mut session: Box<TlsSession>,
 ) -> Result<Box<TlsSession>, HandshakeError> {
     let heard = {
-        let (verdict, too_long) = (pin!(hear_verdict(stream, &mut session)), pin!(runtime.sleep(VERDICT_WITHIN)));
+        let verdict = pin!(hear_verdict(stream, &mut session));
+        let too_long = pin!(runtime.sleep(VERDICT_WITHIN));
         match select(verdict, too_long).await {
             Either::Left((heard, _)) => heard,
             Either::Right(_) => Ok(()),

@@ -123,7 +123,8 @@ impl RecordKey {
 
     /// Appends a record of this type to `out`. `write` appends its text, at most [`RECORD_TEXT`] bytes.
     pub(super) fn seal(&mut self, kind: ContentType, out: &mut BytesMut, write: impl FnOnce(&mut BytesMut)) {
-        let (start, nonce) = (out.len(), self.nonce());
+        let start = out.len();
+        let nonce = self.nonce();
         out.extend_from_slice(&[0; HEADER]);
         out.extend_from_slice(&nonce[NONCE_LEN - self.sent_nonce()..]);
         let text = out.len();
@@ -138,7 +139,8 @@ impl RecordKey {
         let header = [u8::from(outer), 3, 3, high, low];
         out[start..start + HEADER].copy_from_slice(&header);
         let (covered, from) = self.covered(header, out.len() - text);
-        let (nonce, covered) = (Nonce::assume_unique_for_key(nonce), Aad::from(&covered[from..]));
+        let nonce = Nonce::assume_unique_for_key(nonce);
+        let covered = Aad::from(&covered[from..]);
         let sealed = self.key.seal_in_place_separate_tag(nonce, covered, &mut out[text..]);
         out.extend_from_slice(sealed.expect("a record is short enough for every cipher").as_ref());
         self.number += 1;
@@ -180,7 +182,8 @@ impl RecordKey {
         let mut nonce = self.nonce();
         nonce[NONCE_LEN - sent_nonce.len()..].copy_from_slice(sent_nonce);
         let (covered, from) = self.covered(*header, len);
-        let (nonce, covered) = (Nonce::assume_unique_for_key(nonce), Aad::from(&covered[from..]));
+        let nonce = Nonce::assume_unique_for_key(nonce);
+        let covered = Aad::from(&covered[from..]);
         let text: &[u8] = self.key.open_in_place(nonce, covered, sealed).map_err(|_| Error::DecryptError)?;
         self.number += 1;
         if self.format != Format::Tls13 {

@@ -136,7 +136,8 @@ fn handshake(client: &TlsSettings, server: &TlsSettings, host: &str) -> Result<O
 }
 
 fn deliver(from: &mut Connection, to: &mut Connection) -> Result<(), Error> {
-    let (mut bytes, failed) = (Vec::new(), |error: std::io::Error| Error::General(error.to_string()));
+    let mut bytes = Vec::new();
+    let failed = |error: std::io::Error| Error::General(error.to_string());
     while from.wants_write() {
         from.write_tls(&mut bytes).map_err(failed)?;
     }

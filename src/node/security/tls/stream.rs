@@ -104,7 +104,8 @@ impl<S: Stream> Stream for TlsStream<S> {
     }
 
     async fn read_at_least(&self, buf: &mut BytesMut, least: usize) -> IoResult<usize> {
-        let (before, room) = (buf.len(), buf.capacity() - buf.len());
+        let before = buf.len();
+        let room = buf.capacity() - buf.len();
         assert!((1..=room).contains(&least), "a read needs room for {least} bytes");
         self.session.borrow_mut().take_text(buf);
         while buf.len() == before {
