@@ -31,7 +31,7 @@ impl Shard {
         let Endpoint { host, port } = self.addresses[listener.0].clone();
         let own = AdvertisedBroker { id: self.node_id(), host, port, rack: self.config.rack.clone() };
         let name = self.config.listeners.get(listener.0).map_or("", |listener| listener.name.as_str());
-        advertised_brokers(self.cores_for(listener), (&own, name), image, fenced)
+        advertised_brokers(self.cores_for(listener), &own, name, image, fenced)
     }
 
     /// Returns the id under which the clients of a listener see a partition's replica on broker `id`.
@@ -60,7 +60,8 @@ fn advertised_core(cores: &CoreBrokers, shard: u16, rack: Option<&str>) -> Adver
 /// out. Returns either the fenced brokers or all others.
 fn advertised_brokers(
     cores: Option<&CoreBrokers>,
-    (own, listener): (&AdvertisedBroker, &str),
+    own: &AdvertisedBroker,
+    listener: &str,
     image: &ClusterImage,
     fenced: bool,
 ) -> Vec<AdvertisedBroker> {
@@ -121,7 +122,7 @@ mod tests {
         register(5, 50, None, false);
         let own = AdvertisedBroker { id: BrokerId(1), host: "here".to_owned(), port: 1, rack: None };
         let seen = |listener, fenced| {
-            let brokers = advertised_brokers(None, (&own, listener), &image, fenced).into_iter();
+            let brokers = advertised_brokers(None, &own, listener, &image, fenced).into_iter();
             brokers.map(|b| (b.id.0, b.host, b.port, b.rack.is_some())).collect::<Vec<_>>()
         };
         let row = |id, host: &str, port, has_rack| (id, host.to_owned(), port, has_rack);

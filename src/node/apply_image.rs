@@ -90,7 +90,7 @@ pub async fn apply_image(
                     if before.and_then(|b| b.partition(id.index.0)).is_some_and(|earlier| !earlier.is_on(node)) {
                         store.begins_anew(id).await;
                     }
-                    store.assign(partition_spec(node, (topic, id), partition, log));
+                    store.assign(partition_spec(node, topic, id, partition, log));
                     if old.index == 0 && partition.adding.contains(&node) && !partition.is_candidate(node) {
                         store.continues_first_copy(id);
                     }
@@ -172,7 +172,8 @@ impl Here {
 /// Returns what the log of a node must know of a partition.
 pub fn partition_spec(
     node: BrokerId,
-    (topic, id): (&TopicImage, PartitionId),
+    topic: &TopicImage,
+    id: PartitionId,
     partition: &PartitionImage,
     config: Arc<LogConfig>,
 ) -> PartitionSpec {

@@ -26,8 +26,8 @@ struct Shared {
 
 impl Default for MovePace {
     fn default() -> Self {
-        let (expires, limiter) = Default::default();
-        Self(Arc::new(Shared { expires, limiter, requests: [const { AtomicU32::new(0) }; CLASSES] }))
+        let requests = [const { AtomicU32::new(0) }; CLASSES];
+        Self(Arc::new(Shared { expires: AtomicU64::new(0), limiter: RateLimiter::default(), requests }))
     }
 }
 

@@ -131,7 +131,8 @@ impl ShardObjective {
     /// Counts a Produce request of a heavy client. Returns how long its connection must wait before the next one.
     pub(crate) fn heavy_arrived(
         &self,
-        (used, client): (&mut HeavyUse, impl FnOnce() -> ThrottledRow),
+        used: &mut HeavyUse,
+        client: impl FnOnce() -> ThrottledRow,
         bytes: usize,
         now: Monotonic,
     ) -> Option<Duration> {
@@ -206,12 +207,12 @@ mod tests {
             let is_crowded = first.describe(ms(now)).limit_bytes_per_second.cast_unsigned().wrapping_sub(1) > 200 << 20;
             first.light_answered(ms(now - 1), ms(now + if is_crowded && now % 20 == 0 { 5 } else { 0 }));
             if now >= next {
-                let wait = second.heavy_arrived((&mut heaviest, client("é")), 1 << 20, ms(now));
+                let wait = second.heavy_arrived(&mut heaviest, client("é"), 1 << 20, ms(now));
                 next = now + wait.map_or(1, |wait| wait.as_millis() as u64);
                 sent += u64::from(now >= 5_000);
             }
             if now % 50 == 0 {
-                assert_eq!(second.heavy_arrived((&mut modest, client("m")), 1 << 20, ms(now)), None);
+                assert_eq!(second.heavy_arrived(&mut modest, client("m"), 1 << 20, ms(now)), None);
             }
         }
         assert!((140..230).contains(&(sent / 5)), "{} MiB/s", sent / 5);

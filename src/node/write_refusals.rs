@@ -28,15 +28,17 @@ impl WriteRefusals {
     /// Returns what [`Self::of`] does, or `None` if the partition does not exist.
     pub fn of_id(&self, config: &BrokerConfig, image: &ClusterImage, id: PartitionId) -> Option<Shortfall> {
         let topic = image.topic_by_id(id.topic)?;
-        self.of((config, image), topic, (id.index.0, topic.partition(id.index.0)?))
+        self.of(config, image, topic, id.index.0, topic.partition(id.index.0)?)
     }
 
     /// Returns why a partition of this image refuses writes with `acks=all`, or `None` if it accepts them.
     pub(crate) fn of(
         &self,
-        (config, image): (&BrokerConfig, &ClusterImage),
+        config: &BrokerConfig,
+        image: &ClusterImage,
         topic: &TopicImage,
-        (index, partition): (i32, &PartitionImage),
+        index: i32,
+        partition: &PartitionImage,
     ) -> Option<Shortfall> {
         let version = (image.index, config.changes());
         let mut by_topic = self.by_topic.borrow_mut();

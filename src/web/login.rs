@@ -492,7 +492,7 @@ impl Logins {
         let guess = || Guess::of(&[&name.len().to_be_bytes(), name.as_bytes(), password.expose()].concat());
         let attempt = if quick.is_some() { Attempt::Right } else { Attempt::Wrong(Some(guess())) };
         let (guard, interval) = &self.guard;
-        let Some((wait, charge)) = guard.charge(now(), *interval, (head.peer.ip(), name), attempt) else {
+        let Some((wait, charge)) = guard.charge(now(), *interval, head.peer.ip(), name, attempt) else {
             audit::http::login_failed(head.peer, "password", Some(name), WITHHELD);
             self.fail(head, WITHHELD).await;
             let why = "too many wrong passwords have come from this address: try again in a few seconds";

@@ -49,7 +49,7 @@ pub(super) async fn handle(
                 }));
                 // The coordinator may not know yet that the topic it means is in the trash.
                 let Ok(topic) = topic else { continue };
-                let earlier = deleted_since(&image, (name, *index), now_ms).filter(|other| other.id != topic.id);
+                let earlier = deleted_since(&image, name, *index, now_ms).filter(|other| other.id != topic.id);
                 let led = earlier.filter_map(|other| led_partition(shard, other, *index).ok());
                 markers.extend(led.map(|(resolved, _)| marker(resolved.id)));
             }

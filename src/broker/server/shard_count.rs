@@ -91,7 +91,7 @@ pub(super) fn spec_of(config: &BrokerConfig, image: &ClusterImage, id: Partition
     let topic = image.topic_by_id(id.topic)?;
     let partition = topic.partition(id.index.0).filter(|partition| partition.is_on(BrokerId(config.node_id)))?;
     let (log, _) = topic_config(config, image, topic);
-    Some(partition_spec(BrokerId(config.node_id), (topic, id), partition, Arc::new(log)))
+    Some(partition_spec(BrokerId(config.node_id), topic, id, partition, Arc::new(log)))
 }
 
 /// The stores that open after a drain have the same numbers, and would not share their reads any more.

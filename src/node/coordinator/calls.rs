@@ -55,7 +55,8 @@ impl<K: Kind> Coordinators<K> {
         self: &Rc<Self>,
         partition: PartitionId,
         request: K::Request,
-        (partitions, bytes): (Vec<PartitionId>, usize),
+        partitions: Vec<PartitionId>,
+        bytes: usize,
         append: impl FnOnce(CallResult<K>) -> T + 'static,
     ) -> Option<T> {
         if self.stopped.get() {
@@ -67,7 +68,7 @@ impl<K: Kind> Coordinators<K> {
         let mut guard = CallGuard { coordinators: Rc::clone(self), token, partition, shard, answered: false };
         let append = Box::new(move |result| sender.send(append(result)));
         let target = ReplyTarget::Append(AppendOnReply { partitions, bytes, append });
-        self.submit(partition, token, target, (Client::default(), request), TimeQuota::default());
+        self.submit(partition, token, target, Client::default(), request, TimeQuota::default());
         let appended = receiver.await;
         guard.answered = true;
         appended
@@ -128,7 +129,7 @@ impl<K: Kind> Coordinators<K> {
         let mut sent = None;
         let quota = TimeQuota::of_request();
         if shard == self.shard.id {
-            self.submit(partition, token, ReplyTarget::Local(sender), (client.clone(), request), quota);
+            self.submit(partition, token, ReplyTarget::Local(sender), client.clone(), request, quota);
         } else {
             sent = Some(self.shard.runtime.now());
             self.remote_calls.borrow_mut().insert(token, sender);
@@ -157,10 +158,11 @@ impl<K: Kind> Coordinators<K> {
         match message {
             CoordinatorMessage::Request { token, partition, request, quota } => {
                 let arrived = self.shard.runtime.now();
+                let (client, request) = *request;
                 // One from the same shard runs within its handler, which has a name.
-                let work = name_if_costly::<K>(&request.0, &request.1);
+                let work = name_if_costly::<K>(&client, &request);
                 let target = ReplyTarget::Remote(from, arrived);
-                let submit = || self.submit(partition, token, target, *request, quota.clone());
+                let submit = || self.submit(partition, token, target, client, request, quota.clone());
                 match work {
                     Some(work) => activity::step(&work, || self.shard.runtime.now().nanos, submit),
                     None => submit(),
@@ -181,7 +183,8 @@ impl<K: Kind> Coordinators<K> {
         partition: PartitionId,
         token: Token,
         target: ReplyTarget<K::Response>,
-        request: ClientRequest<K>,
+        client: Client,
+        request: K::Request,
         quota: TimeQuota,
     ) {
         self.follow_image();
@@ -189,14 +192,14 @@ impl<K: Kind> Coordinators<K> {
         // Many responses come from memory alone, which a successor may have outdated.
         let hosted = hosted.filter(|_| !self.shard.is_in_doubt(partition));
         let Some(hosted) = hosted else { return self.reply_error(token, target, ErrorCode::NotCoordinator) };
-        if K::id_of(&request.1).is_some_and(|id| hosted.failed.contains(id)) {
+        if K::id_of(&request).is_some_and(|id| hosted.failed.contains(id)) {
             return self.reply_error(token, target, ErrorCode::UnknownServerError);
         }
-        if let Some(code) = K::transaction(&request.1).and_then(|transaction| self.refusal(partition, transaction)) {
+        if let Some(code) = K::transaction(&request).and_then(|transaction| self.refusal(partition, transaction)) {
             return self.reply_error(token, target, code);
         }
-        match hosted.add_target(token, target, K::is_heartbeat(&request.1)) {
-            Ok(()) => self.step(&hosted, Input::Request(K::request(token, request), quota)),
+        match hosted.add_target(token, target, K::is_heartbeat(&request)) {
+            Ok(()) => self.step(&hosted, Input::Request(K::request(token, client, request), quota)),
             Err((target, code)) => self.reply_error(token, target, code),
         }
     }

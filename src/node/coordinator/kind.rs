@@ -84,7 +84,7 @@ pub trait Kind: Sized + 'static {
     /// Returns true if a request tells that a member is alive. Hardly any of them adds records.
     fn is_heartbeat(request: &Self::Request) -> bool;
     /// Creates the event of a request.
-    fn request(token: Token, request: ClientRequest<Self>) -> Self::Event;
+    fn request(token: Token, client: Client, request: Self::Request) -> Self::Event;
     /// Creates the event that a client no longer waits for its response.
     fn cancelled(token: Token) -> Self::Event;
     /// Creates the event that a deadline has passed.

@@ -574,7 +574,7 @@ mod tests {
     fn leave(hosted: &Hosted<GroupKind>, kind: &GroupKind, token: u64, members: usize) -> Option<Stepped<GroupKind>> {
         let request = LeaveGroupRequest::default().with_members(vec![MemberIdentity::default(); members]);
         assert!(hosted.add_target(Token(token), ReplyTarget::Local(oneshot().0), false).is_ok());
-        let event = GroupKind::request(Token(token), (Client::default(), Request::LeaveGroup(request)));
+        let event = GroupKind::request(Token(token), Client::default(), Request::LeaveGroup(request));
         hosted.step(kind, Now::default(), Input::Request(event, TimeQuota::default()))
     }
 
@@ -617,7 +617,7 @@ mod tests {
             .with_rebalance_timeout_ms(300_000)
             .with_subscribed_topic_names(Some(vec![TopicName("t".into())]))
             .with_topic_partitions(Some(Vec::new()));
-        let event = GroupKind::request(Token(1), (Client::default(), Request::ConsumerGroupHeartbeat(join)));
+        let event = GroupKind::request(Token(1), Client::default(), Request::ConsumerGroupHeartbeat(join));
         hosted.step(&kind, Now::default(), Input::Request(event, TimeQuota::default()));
         let later = Now { monotonic_ms: 100_000, wall_ms: 100_000 };
         let is_due_after_tick = |monotonic_ms| {

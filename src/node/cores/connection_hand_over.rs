@@ -90,9 +90,9 @@ impl ConnectionMover {
 
     /// Records a request. Returns the shard to which the connection must move, or `None` if it stays.
     pub(crate) fn after_request(&self, steering: &mut Steering, served: Served<'_>, now: Monotonic) -> Option<ShardId> {
-        let Served { home, touched, bytes } = served;
+        let Served { home, touched, bytes_in, bytes_out } = served;
         if let Some(spreader) = &self.spreader {
-            spreader.borrow_mut().count(&mut steering.load, touched.shards(), bytes, now);
+            spreader.borrow_mut().count(&mut steering.load, touched.shards(), bytes_in, bytes_out, now);
         }
         let to = match home {
             Some(home) => Some(home).filter(|home| *home != self.here),
@@ -171,8 +171,10 @@ pub(crate) struct Served<'a> {
     pub home: Option<ShardId>,
     /// The shards whose partitions the request has used. The mover empties the list.
     pub touched: &'a mut Touched,
-    /// The bytes of the requests and of the responses that were completed since the last call.
-    pub bytes: (u64, u64),
+    /// The bytes of the requests that were completed since the last call.
+    pub bytes_in: u64,
+    /// The bytes of their responses.
+    pub bytes_out: u64,
 }
 
 /// A connection on its way from one shard to another.

@@ -145,7 +145,8 @@ impl Spreader {
         &mut self,
         connection: &mut ConnectionLoad,
         shards: impl ExactSizeIterator<Item = ShardId>,
-        (bytes_in, bytes_out): (u64, u64),
+        bytes_in: u64,
+        bytes_out: u64,
         now: Monotonic,
     ) {
         self.advance(now);
@@ -259,7 +260,7 @@ mod tests {
             }
             for client in self.clients.iter_mut().filter(|client| Some(client.shard) != stalled) {
                 let here = &mut self.shards[client.shard];
-                here.count(&mut client.load, (0..width as u16).map(ShardId), (client.bytes, 0), now);
+                here.count(&mut client.load, (0..width as u16).map(ShardId), client.bytes, 0, now);
                 if here.is_due(&mut client.load, now)
                     && let Some(to) = here.target(&client.load, |id| u32::from(usize::from(id.0) < width))
                 {

@@ -78,7 +78,7 @@ pub async fn run_move(shard: &Rc<Shard>, partition: PartitionId, to: u16) -> Res
     check_is_here(shard, &image, partition)?;
     let found = may_move_replica(&image, partition, shard.node_id(), to)?.clone();
     let owner = shard.core_of(&found);
-    check_limit(&image, partition, shard.node_id(), (owner.0, to))?;
+    check_limit(&image, partition, shard.node_id(), owner.0, to)?;
     // A task of its own: the move must complete even if the caller is dropped.
     let this = Rc::clone(shard);
     let moving = shard.runtime.spawn(TaskGroup::Requests, "move partition", async move {
@@ -86,7 +86,7 @@ pub async fn run_move(shard: &Rc<Shard>, partition: PartitionId, to: u16) -> Res
             let message = "another partition is being moved: only one move can run at a time, try again";
             return Err(CommandError::new(ErrorCode::RequestTimedOut, message));
         };
-        let moved = run_steps(&this, partition, (owner, &found), to).await;
+        let moved = run_steps(&this, partition, owner, &found, to).await;
         send_to_all(&this, || MoveStep::Open(partition)).await;
         match &moved {
             Ok(()) => tracing::info!(%partition, from = %owner, to, "partition moved"),
@@ -115,7 +115,8 @@ fn check_limit(
     image: &ClusterImage,
     partition: PartitionId,
     node: BrokerId,
-    (from, to): (u16, u16),
+    from: u16,
+    to: u16,
 ) -> Result<(), CommandError> {
     let topic = image.topic_by_id(partition.topic);
     let Some((topic, limit)) = topic.and_then(|topic| Some((topic, limit(&topic.configs)?))) else { return Ok(()) };
@@ -136,7 +137,8 @@ fn check_limit(
 async fn run_steps(
     shard: &Rc<Shard>,
     partition: PartitionId,
-    (owner, found): (ShardId, &PartitionImage),
+    owner: ShardId,
+    found: &PartitionImage,
     to: u16,
 ) -> Result<(), CommandError> {
     check_controller(shard).await?;
@@ -148,10 +150,10 @@ async fn run_steps(
     }
     let state = send(shard, owner, MoveStep::HandOver(partition)).await?.expect("HandOver gives the partition's state");
     let committed = async {
-        let command = command_for(shard, (partition, found), &state, to)?;
+        let command = command_for(shard, partition, found, &state, to)?;
         send(shard, ShardId(to), MoveStep::Expect(partition, state)).await?;
         let core_of = |partition: &PartitionImage| shard.core_of(partition);
-        commit(&shard.runtime, &shard.controller, core_of, (partition, to), command).await
+        commit(&shard.runtime, &shard.controller, core_of, partition, to, command).await
     };
     if let Err(error) = committed.await {
         send(shard, owner, MoveStep::TakeBack(partition)).await?;
@@ -165,7 +167,8 @@ async fn run_steps(
 /// Returns the command that moves a partition whose metadata were `found`, and which the old core has `handed` over.
 fn command_for(
     shard: &Shard,
-    (partition, found): (PartitionId, &PartitionImage),
+    partition: PartitionId,
+    found: &PartitionImage,
     handed: &Handed,
     to: u16,
 ) -> Result<Command, CommandError> {
@@ -211,11 +214,12 @@ async fn commit(
     runtime: &Runtime,
     controller: &ControllerHandle,
     core_of: impl Fn(&PartitionImage) -> ShardId,
-    (partition, to): (PartitionId, u16),
+    partition: PartitionId,
+    to: u16,
     command: Command,
 ) -> Result<(), CommandError> {
     let mut is_in_doubt = false;
-    let mut told = String::new();
+    let mut last_logged = String::new();
     loop {
         let (error, is_final) = match controller.submit(command.clone()).await {
             Ok(Outcome::Moved(Ok(()))) => return Ok(()),
@@ -232,9 +236,9 @@ async fn commit(
         if is_final || !is_in_doubt {
             return Err(error);
         }
-        if told != error.message {
+        if last_logged != error.message {
             tracing::warn!(%partition, "the outcome of the partition move is not known yet: {}", error.message);
-            told = error.message;
+            last_logged = error.message;
         }
         runtime.sleep(ASK_AGAIN).await;
     }
@@ -435,7 +439,7 @@ mod tests {
         ] {
             let controller = controller(&failures);
             let command = Command::MovePartition { partition: PARTITION, partition_epoch: Some(EPOCH), to };
-            let moved = world.block_on(commit(&runtime, &controller, core_of, (PARTITION, to), command));
+            let moved = world.block_on(commit(&runtime, &controller, core_of, PARTITION, to, command));
             assert_eq!(moved.map_err(|error| error.code), expected, "{failures:?}");
             let place = controller.image().topic("t").expect("there").partitions[0].shard;
             assert_eq!(place, u16::from(expected.is_ok()), "{failures:?}");

@@ -167,11 +167,12 @@ async fn deleted_by_all(shard: &Shard, id: PartitionId, start: Offset, until: Mo
 /// Answers for many partitions at a time, so that partitions that are not loaded yet load together. The number is limited,
 /// because a request may name a hundred thousand partitions.
 async fn concurrently<Q, A, F: Future<Output = A>>(
-    (tasks, at_once): (&Runtime, usize),
+    runtime: &Runtime,
+    at_once: usize,
     items: Vec<Q>,
     answer: impl FnMut(Q) -> F,
 ) -> Vec<A> {
-    let pauses = Pauses::new(tasks);
+    let pauses = Pauses::new(runtime);
     let mut answers = Vec::with_capacity(items.len());
     let mut found = stream::iter(items).map(answer).buffered(at_once);
     while let Some(answer) = found.next().await {
@@ -186,7 +187,7 @@ async fn concurrently<Q, A, F: Future<Output = A>>(
 async fn answer(shard: &Shard, request: PartitionRequest) -> PartitionReply {
     let store = &shard.store;
     let now_ms = shard.runtime.wall_ms();
-    let many = (&shard.runtime, CONCURRENT_MAX);
+    let runtime = &shard.runtime;
     match request {
         PartitionRequest::Append(request) => {
             PartitionReply::Appended(append(shard, request, shard.runtime.now(), None).await)
@@ -195,16 +196,16 @@ async fn answer(shard: &Shard, request: PartitionRequest) -> PartitionReply {
         PartitionRequest::FindOffsets { lookups, gives_way } => {
             let max = found_at_once(&lookups, gives_way);
             let find = |lookup| find_offset(store, lookup);
-            PartitionReply::Offsets(concurrently((&shard.runtime, max), lookups, find).await)
+            PartitionReply::Offsets(concurrently(runtime, max, lookups, find).await)
         }
         PartitionRequest::FindEpochEnds(lookups) => {
             let find = |lookup: EpochEndLookup| {
                 store.log(lookup.id).offset_for_leader_epoch(lookup.epoch, lookup.current_leader_epoch)
             };
-            PartitionReply::EpochEnds(concurrently(many, lookups, find).await)
+            PartitionReply::EpochEnds(concurrently(runtime, CONCURRENT_MAX, lookups, find).await)
         }
         PartitionRequest::ListProducers(ids) => {
-            PartitionReply::Producers(concurrently(many, ids, |id| store.log(id).producers()).await)
+            PartitionReply::Producers(concurrently(runtime, CONCURRENT_MAX, ids, |id| store.log(id).producers()).await)
         }
         PartitionRequest::Compact(items) => {
             let mut states = Vec::with_capacity(items.len());
@@ -219,13 +220,13 @@ async fn answer(shard: &Shard, request: PartitionRequest) -> PartitionReply {
         }
         PartitionRequest::EraseJournals { begin } => PartitionReply::JournalErasure(store.erase_journals(begin)),
         // Concurrently, so that the deletions share group commits.
-        PartitionRequest::DeleteRecords(items) => {
-            PartitionReply::RecordsDeleted(concurrently(many, items, |(id, to)| store.log(id).delete_records(to)).await)
-        }
+        PartitionRequest::DeleteRecords(items) => PartitionReply::RecordsDeleted(
+            concurrently(runtime, CONCURRENT_MAX, items, |(id, to)| store.log(id).delete_records(to)).await,
+        ),
         PartitionRequest::AwaitDeletions { items, within } => {
             let until = shard.runtime.now().plus(within);
             let wait = |(id, start)| deleted_by_all(shard, id, start, until);
-            PartitionReply::RecordsDeleted(concurrently(many, items, wait).await)
+            PartitionReply::RecordsDeleted(concurrently(runtime, CONCURRENT_MAX, items, wait).await)
         }
         PartitionRequest::WriteMarkers { markers, within } => {
             PartitionReply::MarkersWritten(write_markers(shard, markers, within).await)

@@ -47,7 +47,7 @@ fn resolve(shard: &Shard, image: &ClusterImage, id: PartitionId) -> Result<(Reso
     let topic = image.topic_by_id(id.topic).ok_or_else(|| refused(ErrorCode::UnknownTopicOrPartition))?;
     let (resolved, partition) = led_partition(shard, topic, id.index.0).map_err(refused)?;
     // Markers wait for all in-sync replicas, as with acks=all.
-    if let Some(shortfall) = shard.write_refusals.of((&shard.config, image), topic, (id.index.0, partition)) {
+    if let Some(shortfall) = shard.write_refusals.of(&shard.config, image, topic, id.index.0, partition) {
         return Err(AppendError::new(ErrorCode::NotEnoughReplicas, shortfall.to_string()));
     }
     Ok((resolved, partition.replicas.len() > 1))

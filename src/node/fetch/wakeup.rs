@@ -124,7 +124,7 @@ impl Watches {
             shard.controller.changed().await;
             let image = shard.image();
             if !self.by_partition.borrow().is_empty() {
-                ended_leader_epochs(&seen, &image, (shard.node_id(), self.here))
+                ended_leader_epochs(&seen, &image, shard.node_id(), self.here)
                     .for_each(|id| self.moved(id, &BEYOND_ALL));
             }
             seen = image;
@@ -294,7 +294,8 @@ impl Watches {
 fn ended_leader_epochs<'a>(
     before: &'a ClusterImage,
     after: &'a ClusterImage,
-    (node, core): (BrokerId, ShardId),
+    node: BrokerId,
+    core: ShardId,
 ) -> impl Iterator<Item = PartitionId> + 'a {
     let cores = after.shards_of(node);
     let topics = after.changed_topics(before).into_iter().filter_map(|(before, after)| Some((before?, after)));
@@ -367,7 +368,7 @@ mod tests {
         after.apply(&MetadataRecord::TopicCreated { id: created, name: "v".into() });
         after.apply(&MetadataRecord::TopicDeleted { id: other });
         let id = |topic, index| PartitionId { topic, index: PartitionIndex(index) };
-        let found = |after: &_, node| BTreeSet::from_iter(ended_leader_epochs(&before, after, (node, ShardId(0))));
+        let found = |after: &_, node| BTreeSet::from_iter(ended_leader_epochs(&before, after, node, ShardId(0)));
         assert_eq!(found(&after, node), [id(topic, 2), id(other, 0), id(other, 1), id(other, 2)].into());
         assert_eq!(found(&after, BrokerId(2)).len(), 0, "it has no replica");
         after.apply(&MetadataRecord::TopicCreated { id: TopicId(Uuid::from_u128(4)), name: "u".into() });

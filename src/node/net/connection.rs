@@ -110,8 +110,10 @@ pub(crate) struct Connection<S> {
     previous: Cell<Option<ApiKey>>,
     /// Where the shard counts the traffic of this connection's client.
     traffic_slot: Cell<Slot>,
-    /// Bytes received and sent that are not part of the connection's load yet.
-    new_bytes: Cell<(u64, u64)>,
+    /// Bytes received that are not part of the connection's load yet.
+    new_bytes_in: Cell<u64>,
+    /// The same for bytes sent.
+    new_bytes_out: Cell<u64>,
 }
 
 impl<S: Stream> Connection<S> {
@@ -144,7 +146,8 @@ impl<S: Stream> Connection<S> {
             writer: RefCell::default(),
             previous: Cell::new(None),
             traffic_slot: Cell::default(),
-            new_bytes: Cell::default(),
+            new_bytes_in: Cell::default(),
+            new_bytes_out: Cell::default(),
         })
     }
 
@@ -259,17 +262,14 @@ impl<S: Stream> Connection<S> {
 
     /// Serves the connection until it ends or moves to another shard. Logs one line if it ends with an error. `unread` are
     /// bytes that were read before.
-    pub(crate) async fn serve<V>(
+    pub(crate) async fn serve<V: Service>(
         self: Rc<Self>,
         runtime: Runtime,
         service: Rc<V>,
         limits: ConnectionLimits,
         unread: BytesMut,
-        mut steering: Option<(Rc<ConnectionMover>, Steering)>,
-    ) -> Option<Leaving>
-    where
-        V: Service,
-    {
+        mut movable: Option<Movable>,
+    ) -> Option<Leaving> {
         let ConnectionLimits { request_bytes_max, memory, latencies, meters, security } = limits;
         let mut frames = FrameReader::new(unread, request_bytes_max, memory.clone());
         let shard = Environment {
@@ -281,11 +281,11 @@ impl<S: Stream> Connection<S> {
             security,
             request_bytes_max,
         };
-        let end = self.serve_requests(&shard, &mut frames, &mut steering).await;
+        let end = self.serve_requests(&shard, &mut frames, &mut movable).await;
         match &end {
             Ok(None) => {}
             Ok(Some(to)) => {
-                let (_, steering) = steering.expect("only a connection with steering moves");
+                let steering = movable.expect("only a movable connection moves").steering;
                 return Some(Leaving { to: *to, unread: frames.into_unread(), steering });
             }
             Err(End::Closed) => {}
@@ -319,15 +319,12 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Serves requests until the connection ends; returns the shard to which it moves, if it does.
-    async fn serve_requests<V>(
+    async fn serve_requests<V: Service>(
         self: &Rc<Self>,
         shard: &Environment<V>,
         frames: &mut FrameReader,
-        steering: &mut Option<(Rc<ConnectionMover>, Steering)>,
-    ) -> Result<Option<ShardId>, End>
-    where
-        V: Service,
-    {
+        movable: &mut Option<Movable>,
+    ) -> Result<Option<ShardId>, End> {
         let runtime = &shard.runtime;
         let mut read_at = runtime.now();
         while !self.closing.get() {
@@ -366,14 +363,19 @@ impl<S: Stream> Connection<S> {
                 let responded = Responded { is_sent: !self.presence.is_gone(), muted_for };
                 Box::pin(shard.service.responded(&self.session, responded)).await;
             }
-            if let Some(wait) = wait {
-                self.mute(shard, frames, wait).await?;
+            if let Some((quota, wait)) = wait {
+                self.mute(shard, frames, quota, wait).await?;
                 // What has arrived meanwhile begins only now.
                 read_at = runtime.now();
             }
-            let target = steering.as_mut().and_then(|(mover, steering)| {
+            let target = movable.as_mut().and_then(|Movable { mover, steering }| {
                 let Session { home, touched, .. } = &mut *self.session.borrow_mut();
-                let served = Served { home: *home, touched, bytes: self.new_bytes.take() };
+                let served = Served {
+                    home: *home,
+                    touched,
+                    bytes_in: self.new_bytes_in.take(),
+                    bytes_out: self.new_bytes_out.take(),
+                };
                 mover.after_request(steering, served, self.last_active.get())
             });
             if target.is_some() && self.release_stream().await {
@@ -419,7 +421,8 @@ impl<S: Stream> Connection<S> {
         &self,
         shard: &Environment<V>,
         frames: &mut FrameReader,
-        (quota, wait): (QuotaKey, Duration),
+        quota: QuotaKey,
+        wait: Duration,
     ) -> Result<(), FrameError> {
         let runtime = &shard.runtime;
         let muted = &shard.meters.muted[quota as usize];
@@ -441,10 +444,13 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Returns what the client may do, and begins to count what the request uses of its quotas.
-    fn begin<V>(&self, shard: &Environment<V>, request: &Request, bytes: usize, core_nanos: u64) -> (Rights, Usage)
-    where
-        V: Service,
-    {
+    fn begin<V: Service>(
+        &self,
+        shard: &Environment<V>,
+        request: &Request,
+        bytes: usize,
+        core_nanos: u64,
+    ) -> (Rights, Usage) {
         let Session { identity, host, login, .. } = &*self.session.borrow();
         let rights =
             shard.security.rights(identity, host, || shard.service.look(|image| Arc::clone(&image.security.acls)));
@@ -462,17 +468,14 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Serves a request. Returns how long its client must wait before the next one, and because of which quota.
-    async fn serve_request<V>(
+    async fn serve_request<V: Service>(
         self: &Rc<Self>,
         shard: &Environment<V>,
         frames: &mut FrameReader,
         frame: Frame,
         mut timeline: Timeline,
         core_nanos: u64,
-    ) -> Result<Option<(QuotaKey, Duration)>, End>
-    where
-        V: Service,
-    {
+    ) -> Result<Option<(QuotaKey, Duration)>, End> {
         let runtime = &shard.runtime;
         let Frame { mut bytes, mut memory } = frame;
         let size = bytes.len();
@@ -578,16 +581,13 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Writes a response. No other one may be pending.
-    async fn write_response<V>(
+    async fn write_response<V: Service>(
         &self,
         shard: &Environment<V>,
         response: TimedResponse,
         info: RequestInfo,
         usage: &Usage,
-    ) -> Result<(), End>
-    where
-        V: Service,
-    {
+    ) -> Result<(), End> {
         let runtime = &shard.runtime;
         let len = response.checked_len(&info)?;
         let TimedResponse { frame, mut timeline } = response;
@@ -615,18 +615,16 @@ impl<S: Stream> Connection<S> {
         let Session { identity, peer, .. } = &*self.session.borrow();
         let id = info.client_id.as_deref().unwrap_or_default();
         let client = Client { principal: &identity.principal, id, host: peer.ip() };
-        let bytes = (info.bytes as u64, sent_bytes as u64);
-        let (received, sent) = self.new_bytes.get();
-        self.new_bytes.set((received + bytes.0, sent + bytes.1));
-        self.traffic_slot.set(meters.count_request(now, self.traffic_slot.get(), client, bytes));
+        let bytes_in = info.bytes as u64;
+        let bytes_out = sent_bytes as u64;
+        self.new_bytes_in.set(self.new_bytes_in.get() + bytes_in);
+        self.new_bytes_out.set(self.new_bytes_out.get() + bytes_out);
+        self.traffic_slot.set(meters.count_request(now, self.traffic_slot.get(), client, (bytes_in, bytes_out)));
     }
 
     /// Answers a client that authenticates, and remembers who it is. The request's memory is returned already: a client
     /// that is refused waits for a moment.
-    async fn log_in<V>(&self, shard: &Environment<V>, gate: &Gate, message: Message<'_>) -> Result<(), End>
-    where
-        V: Service,
-    {
+    async fn log_in<V: Service>(&self, shard: &Environment<V>, gate: &Gate, message: Message<'_>) -> Result<(), End> {
         let image = shard.service.look(|image| image.security.clone());
         let identity = self.session.borrow().identity.clone();
         let Answer { frame, client, refusal, user } = gate.answer(&shard.runtime, message, &identity, image).await;
@@ -644,7 +642,8 @@ impl<S: Stream> Connection<S> {
         if let Some((identity, login)) = client {
             let mut session = self.session.borrow_mut();
             Meters::increment(&shard.meters.authenticated[usize::from(session.login.is_some())]);
-            (session.identity, session.login) = (identity, Some(login));
+            session.identity = identity;
+            session.login = Some(login);
             self.slot.authenticated();
         }
         let mut parts = VecDeque::from(frame.parts);
@@ -656,16 +655,13 @@ impl<S: Stream> Connection<S> {
         }
     }
 
-    async fn push_response<V>(
+    async fn push_response<V: Service>(
         self: &Rc<Self>,
         shard: &Environment<V>,
         response: PendingResponse,
         info: RequestInfo,
         memory: Reservation,
-    ) -> Result<(), End>
-    where
-        V: Service,
-    {
+    ) -> Result<(), End> {
         if self.writer.borrow().is_none() {
             let connection = Rc::clone(self);
             let runtime = shard.runtime.clone();
@@ -714,6 +710,15 @@ impl<S: Stream> Connection<S> {
         drop(self);
         unwritten.await;
     }
+}
+
+/// What a connection needs to move to another shard.
+#[derive(Debug)]
+pub(crate) struct Movable {
+    /// Decides whether it moves, for all connections of the shard.
+    pub mover: Rc<ConnectionMover>,
+    /// The shards that the connection has used.
+    pub steering: Steering,
 }
 
 /// A connection that moves to another shard. All responses are written, and no read or write is under way.

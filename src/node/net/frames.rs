@@ -124,7 +124,8 @@ impl FrameReader {
 
     /// Changes the largest size of the next frame, and what it must be.
     pub(crate) fn limit(&mut self, size_max: usize, expected: Expected) {
-        (self.size_max, self.expected) = (size_max, expected);
+        self.size_max = size_max;
+        self.expected = expected;
     }
 
     /// Returns the size of the next frame; `None` until that has arrived.

@@ -1,7 +1,7 @@
 //! Accepts the connections of one shard, has TLS handshakes completed, takes over connections from other shards, and
 //! closes idle ones and those of deleted users. How many may open is decided in `max_connections.rs`.
 
-use super::connection::{Connection, ConnectionLimits};
+use super::connection::{Connection, ConnectionLimits, Movable};
 use super::max_connections::{ConnectionSlot, ConnectionSlots, Refused};
 use super::service::Service;
 use super::session::Session;
@@ -75,23 +75,25 @@ pub struct ListenerOptions {
     pub mover: Option<Rc<ConnectionMover>>,
 }
 
+/// A connection that a listener has accepted, with or without TLS.
+type Accepted = Connection<Transport<Socket>>;
+
 /// The open connections of one shard.
-#[derive(Debug)]
-struct Connections<S> {
-    open: RefCell<BTreeMap<u64, Rc<Connection<S>>>>,
+struct Connections {
+    open: RefCell<BTreeMap<u64, Rc<Accepted>>>,
     next_id: Cell<u64>,
     all_closed: Notify,
 }
 
-impl<S: Stream> Connections<S> {
-    fn for_each(&self, mut f: impl FnMut(&Connection<S>)) {
+impl Connections {
+    fn for_each(&self, mut f: impl FnMut(&Accepted)) {
         // Iterates over a copy: closing a connection may remove it from the map.
         let open: Vec<_> = self.open.borrow().values().cloned().collect();
         open.iter().for_each(|c| f(c));
     }
 
     /// Returns the connection among some that was not used for longest.
-    fn least_recent(&self, is_meant: impl Fn(&Connection<S>) -> bool) -> Option<Rc<Connection<S>>> {
+    fn least_recent(&self, is_meant: impl Fn(&Accepted) -> bool) -> Option<Rc<Accepted>> {
         let open = self.open.borrow();
         open.values().filter(|c| is_meant(c)).min_by_key(|c| c.last_active()).cloned()
     }
@@ -101,10 +103,8 @@ impl<S: Stream> Connections<S> {
             self.all_closed.notified().await;
         }
     }
-}
 
-impl<S> Connections<S> {
-    fn insert(&self, connection: &Rc<Connection<S>>) -> u64 {
+    fn insert(&self, connection: &Rc<Accepted>) -> u64 {
         let id = self.next_id.get();
         self.next_id.set(id + 1);
         self.open.borrow_mut().insert(id, Rc::clone(connection));
@@ -125,7 +125,7 @@ struct Server<V> {
     runtime: Runtime,
     service: Rc<V>,
     options: ListenerOptions,
-    connections: Connections<Transport<Socket>>,
+    connections: Connections,
     /// True once no connection may open any more.
     has_stopped: Cell<bool>,
     /// Connections that get no answer before they are closed.
@@ -439,10 +439,10 @@ impl<V: Service> Server<V> {
         let id = self.connections.insert(&connection);
         let meters = Rc::clone(&self.options.limits.meters);
         meters.connections.set(meters.connections.get() + 1);
-        let steering = self.options.mover.clone().zip(steering);
+        let movable = self.options.mover.clone().zip(steering).map(|(mover, steering)| Movable { mover, steering });
         let limits = self.options.limits.clone();
         let serving =
-            Rc::clone(&connection).serve(self.runtime.clone(), Rc::clone(&self.service), limits, unread, steering);
+            Rc::clone(&connection).serve(self.runtime.clone(), Rc::clone(&self.service), limits, unread, movable);
         let server = Rc::clone(self);
         // Detached: the task ends with its connection, which `connections` can close.
         let _connection = self.runtime.spawn(V::GROUP, "connection", async move {

@@ -221,9 +221,9 @@ impl ProduceHandler {
         let appends = match transactional_id {
             Some(id) => {
                 timeline.mark_now(Stage::Parse, || self.shard.runtime.now().nanos);
-                let version_and_rule = (request.header.api_version, rule);
+                let version = request.header.api_version;
                 // In a box: otherwise the future of each request would have space for it.
-                Box::pin(self.append_in_transaction(&id, version_and_rule, routed, &mut outcomes, &mut timeline)).await
+                Box::pin(self.append_in_transaction(&id, version, rule, routed, &mut outcomes, &mut timeline)).await
             }
             None => self.append(rule, routed, &mut timeline).await,
         };
@@ -343,8 +343,7 @@ impl ProduceHandler {
             return Err((ErrorCode::PolicyViolation, Some(why)));
         }
         if checks.acks == ACKS_ALL
-            && let Some(shortfall) =
-                self.shard.write_refusals.of((&self.shard.config, image), topic, (index, partition))
+            && let Some(shortfall) = self.shard.write_refusals.of(&self.shard.config, image, topic, index, partition)
         {
             return Err((ErrorCode::NotEnoughReplicas, Some(shortfall.to_string())));
         }

@@ -29,7 +29,7 @@ impl Weight {
             bytes_per_second: 0,
         };
         *throttled_for =
-            shard.objective.as_ref().and_then(|objective| objective.heavy_arrived((heavy_use, client), bytes, now));
+            shard.objective.as_ref().and_then(|objective| objective.heavy_arrived(heavy_use, client, bytes, now));
         Self::Heavy { arrived: now, throttled_for: *throttled_for }
     }
 

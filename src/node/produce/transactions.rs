@@ -62,7 +62,8 @@ fn remove_refused(routed: &mut RoutedBatches, mut refused: Refused, outcomes: &m
         found.batches.remove(batch.at);
         let (t, p) = found.places.remove(batch.at);
         let outcome = &mut outcomes[t].partitions[p];
-        (outcome.error, outcome.error_message) = (error, message);
+        outcome.error = error;
+        outcome.error_message = message;
     }
     routed.by_target.retain(|_, left| !left.batches.is_empty());
 }
@@ -72,7 +73,8 @@ impl ProduceHandler {
     pub(super) async fn append_in_transaction(
         &self,
         transactional_id: &str,
-        (version, rule): (i16, AckRule),
+        version: i16,
+        rule: AckRule,
         mut routed: RoutedBatches,
         outcomes: &mut [TopicOutcome],
         timeline: &mut Timeline,

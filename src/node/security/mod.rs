@@ -267,7 +267,7 @@ impl ServerSecurity {
     /// Begins to count what a request uses of its client's quotas. `quotas` are the newest ones on this shard, and
     /// `known` belongs to the connection.
     pub fn usage(&self, clock: &Runtime, quotas: &Arc<Quotas>, known: &KnownQuotas, received: Received<'_>) -> Usage {
-        Usage::begin(clock, (&self.ledger, quotas), known, received)
+        Usage::begin(clock, &self.ledger, quotas, known, received)
     }
 
     /// Counts a new connection from an address.

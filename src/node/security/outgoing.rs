@@ -130,8 +130,8 @@ impl Outgoing {
         let lifetime = match &self.login {
             None => None,
             Some(login) => {
-                let begun = self.begin(runtime, login, host).await?;
-                log_in(&self.helpers, &stream, login.settings(), self.is_foreign, begun).await?
+                let (exchange, token) = self.begin(runtime, login, host).await?;
+                log_in(&self.helpers, &stream, login.settings(), self.is_foreign, exchange, token).await?
             }
         };
         Ok(Secured { stream, lifetime })

@@ -35,10 +35,11 @@ impl PasswordGuard {
         &self,
         now: Monotonic,
         interval: Duration,
-        client: (IpAddr, &str),
+        address: IpAddr,
+        user: &str,
         attempt: Attempt,
     ) -> Option<Duration> {
-        let charged = self.charge(now, interval, client, attempt);
+        let charged = self.charge(now, interval, address, user, attempt);
         if charged.is_some() && attempt != Attempt::Right {
             self.count_wrong();
         }
@@ -51,14 +52,15 @@ impl PasswordGuard {
         &self,
         now: Monotonic,
         interval: Duration,
-        client: (IpAddr, &str),
+        address: IpAddr,
+        user: &str,
         attempt: Attempt,
     ) -> Option<(Duration, Option<Charge>)> {
         if interval.is_zero() {
             return Some((interval, None));
         }
         let (state, counts) = &mut *self.lock();
-        let charged = state.charge((now.since_start(), interval), client, attempt);
+        let charged = state.charge((now.since_start(), interval), (address, user), attempt);
         counts.delayed += u64::from(charged.as_ref().is_some_and(|(wait, _)| !wait.is_zero()));
         counts.withheld += u64::from(charged.is_none());
         counts.wrong += u64::from(charged.is_none());

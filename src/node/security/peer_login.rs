@@ -106,7 +106,8 @@ pub(super) async fn log_in<S: Stream>(
     stream: &Transport<S>,
     login: &ClientLogin,
     is_foreign: bool,
-    (mut exchange, mut token): (ClientExchange, Vec<u8>),
+    mut exchange: ClientExchange,
+    mut token: Vec<u8>,
 ) -> Result<Option<Duration>, String> {
     let mechanism = login.mechanism.name();
     let mut dialog = Dialog { stream, received: BytesMut::new(), next_id: 0 };
@@ -115,8 +116,8 @@ pub(super) async fn log_in<S: Stream>(
     if is_foreign {
         let versions = SourceVersions::of(&dialog.ask(API_VERSIONS_VERSION, &ApiVersionsRequest::default()).await?)?;
         let choose = |key| versions.choose(key).map_err(|missing| format!("cannot authenticate with SASL: {missing}"));
-        (handshake_version, token_version) =
-            (choose(SaslHandshakeRequest::KEY)?, choose(SaslAuthenticateRequest::KEY)?);
+        handshake_version = choose(SaslHandshakeRequest::KEY)?;
+        token_version = choose(SaslAuthenticateRequest::KEY)?;
     }
     let answer =
         dialog.ask(handshake_version, &SaslHandshakeRequest::default().with_mechanism(text(mechanism))).await?;

@@ -237,7 +237,8 @@ impl Usage {
     /// Begins to count a request. Without quotas this costs one look.
     pub(super) fn begin(
         clock: &Runtime,
-        (ledger, quotas): (&Arc<Ledger>, &Arc<Quotas>),
+        ledger: &Arc<Ledger>,
+        quotas: &Arc<Quotas>,
         known: &KnownQuotas,
         received: Received<'_>,
     ) -> Self {
@@ -425,7 +426,7 @@ mod tests {
             let limited = |rules| Rights::new(rules, &Arc::default(), identity, &Arc::from("/10.0.0.1"));
             let rights = &self.authorizer.as_ref().map_or_else(Rights::unlimited, limited);
             let received = Received { identity, rights, request: &request, bytes, core_nanos: 0 };
-            Usage::begin(&self.clock.runtime, (&self.ledger, quotas), &self.known, received)
+            Usage::begin(&self.clock.runtime, &self.ledger, quotas, &self.known, received)
         }
     }
 

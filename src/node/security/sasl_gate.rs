@@ -455,8 +455,9 @@ impl Gate {
             Err(refusal) => (refusal.user.as_deref().unwrap_or_default(), Attempt::Wrong(guess)),
         };
         // The right password of another user is refused without a name, and must not wait less than a wrong one.
-        let client = (self.source, before.map_or(user, |before| before.name.as_str()));
-        let Some(wait) = self.passwords.judge(runtime.now(), self.sasl().failure_interval, client, attempt) else {
+        let charged_user = before.map_or(user, |before| before.name.as_str());
+        let interval = self.sasl().failure_interval;
+        let Some(wait) = self.passwords.judge(runtime.now(), interval, self.source, charged_user, attempt) else {
             let user = Some(user.chars().take(LOGGED_CHARS).collect());
             return Err(Refusal { user, why: WITHHELD.to_owned(), is_transient: true, ..Refusal::default() });
         };

@@ -12,12 +12,12 @@ mod settings;
 mod topics;
 
 use super::Coordinators;
-use super::kind::{ClientRequest, Detached, EffectsOf, Kind, Replayed, name_if_costly};
+use super::kind::{Detached, EffectsOf, Kind, Replayed, name_if_costly};
 use crate::Shard;
 use crate::cores::messages::{Event as MeshEvent, GroupMessage};
 use coreline_cluster::controller::ClusterImage;
 use coreline_config::BrokerConfig;
-use coreline_coordinators::coordinator::{InTransaction, Now, Token};
+use coreline_coordinators::coordinator::{Client, InTransaction, Now, Token};
 use coreline_coordinators::groups::config::{GroupConfigs, GroupsConfig};
 use coreline_coordinators::groups::{Coordinator, Ended, Event, Rebalance, Request, Response};
 use coreline_coordinators::unreadable::Unreadable;
@@ -224,7 +224,7 @@ impl Kind for GroupKind {
         }
     }
 
-    fn request(token: Token, (client, request): ClientRequest<Self>) -> Event {
+    fn request(token: Token, client: Client, request: Request) -> Event {
         Event::Request { token, client, request }
     }
 

@@ -83,8 +83,8 @@ impl TopicsView {
 
 /// Returns true if groups see the change of a topic. They do not see new leader epochs: otherwise all groups would
 /// compare their topics whenever a broker starts.
-fn is_seen_by_groups((before, after): &TopicChange<'_>) -> bool {
-    let (Some(before), Some(after)) = (before, after) else { return true };
+fn is_seen_by_groups(change: &TopicChange<'_>) -> bool {
+    let (Some(before), Some(after)) = change else { return true };
     if before.name != after.name {
         return true;
     }

@@ -2,11 +2,11 @@
 
 use super::state_topic;
 use crate::coordinator::Coordinators;
-use crate::coordinator::kind::{ClientRequest, EffectsOf, Kind, Replayed};
+use crate::coordinator::kind::{EffectsOf, Kind, Replayed};
 use crate::cores::messages::{Event as MeshEvent, TransactionMessage};
 use coreline_cluster::controller::ClusterImage;
 use coreline_config::BrokerConfig;
-use coreline_coordinators::coordinator::{InTransaction, Now, Token};
+use coreline_coordinators::coordinator::{Client, InTransaction, Now, Token};
 use coreline_coordinators::transactions::{
     Coordinator, Event, Order, Request, Response, TopicPartition, TransactionsConfig,
 };
@@ -141,7 +141,7 @@ impl Kind for TransactionKind {
         false
     }
 
-    fn request(token: Token, (_, request): ClientRequest<Self>) -> Event {
+    fn request(token: Token, _: Client, request: Request) -> Event {
         Event::Request { token, request }
     }
 

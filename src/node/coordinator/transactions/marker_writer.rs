@@ -368,7 +368,8 @@ fn marker_elsewhere(order: &Order, partitions: &[TopicPartition]) -> WritableTxn
         .with_transaction_version(if order.v2 { 2 } else { 0 })
 }
 
-fn must_retry(image: &ClusterImage, order: &Order, (topic, index): &TopicPartition, code: ErrorCode) -> bool {
+fn must_retry(image: &ClusterImage, order: &Order, partition: &TopicPartition, code: ErrorCode) -> bool {
+    let (topic, index) = partition;
     match code {
         ErrorCode::None => false,
         // The partition has seen a later epoch of the producer or the coordinator, which has ended the transaction.

@@ -77,7 +77,8 @@ pub(super) async fn write_markers(
 pub(super) async fn add_partitions(
     shard: &Shard,
     coordinator: BrokerId,
-    (id, producer): (&str, Producer),
+    id: &str,
+    producer: Producer,
     partitions: &[TopicPartition],
     verify_only: bool,
     is_replaced: impl Fn(&ClusterImage) -> bool,

@@ -15,7 +15,8 @@ const SLACK_MS: i64 = 30_000;
 /// Returns the topics with this partition that may have had this name at `since_ms` or later, and were deleted under it.
 pub fn deleted_since<'a>(
     image: &'a ClusterImage,
-    (name, index): (&'a str, i32),
+    name: &'a str,
+    index: i32,
     since_ms: i64,
 ) -> impl Iterator<Item = &'a TopicImage> {
     let recent = image.formerly_named(name).filter(move |(_, at_ms)| at_ms.saturating_add(SLACK_MS) >= since_ms);
@@ -30,7 +31,7 @@ pub(super) fn further_partitions(
     partitions: &[TopicPartition],
 ) -> Vec<TopicPartition> {
     let further = partitions.iter().flat_map(|(name, index)| {
-        deleted_since(image, (name, *index), start_ms).map(|topic| (topic_name::hidden(name, topic.id).into(), *index))
+        deleted_since(image, name, *index, start_ms).map(|topic| (topic_name::hidden(name, topic.id).into(), *index))
     });
     further.collect()
 }

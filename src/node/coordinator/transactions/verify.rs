@@ -44,12 +44,13 @@ pub async fn add_or_verify(transactions: &Rc<Transactions>, asked: VerifyPartiti
     let producer = Producer { id: asked.producer_id, epoch: asked.producer_epoch };
     let added = match coordinator_elsewhere(transactions, &asked.transactional_id) {
         Some(Ok(broker)) => {
-            let of = (asked.transactional_id.as_str(), producer);
+            let id = asked.transactional_id.as_str();
             let is_replaced = |image: &ClusterImage| {
-                let partition = Transactions::holder(image, of.0).and_then(|(topic, index)| topic.partition(index));
+                let partition = Transactions::holder(image, id).and_then(|(topic, index)| topic.partition(index));
                 partition.and_then(|partition| image.leader_of(partition)) != Some(broker)
             };
-            other_brokers::add_partitions(shard, broker, of, &partitions, asked.verify_only, is_replaced).await
+            other_brokers::add_partitions(shard, broker, id, producer, &partitions, asked.verify_only, is_replaced)
+                .await
         }
         Some(Err(code)) => Err(code),
         None => {
@@ -138,6 +139,6 @@ impl AddPartitionsOnAppend {
                 Err(code) => Err(code),
             })
         };
-        transactions.call_and_append(self.coordinator, self.request, (self.partitions, bytes), append).await
+        transactions.call_and_append(self.coordinator, self.request, self.partitions, bytes, append).await
     }
 }

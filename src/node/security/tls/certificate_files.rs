@@ -147,7 +147,8 @@ impl<C> Shared<C> {
         }
         let config = configure(&settings, self.make);
         let mut current = self.current();
-        (current.versions, current.changes) = (versions, changes);
+        current.versions = versions;
+        current.changes = changes;
         match config {
             Ok(config) => {
                 current.config = config;

@@ -114,9 +114,11 @@ impl Traffic {
             SupportedCipherSuite::Tls12(suite) => suite.common.confidentiality_limit,
             SupportedCipherSuite::Tls13(suite) => suite.common.confidentiality_limit,
         };
+        let (next_incoming, incoming_secrets) = secrets.rx;
+        let (next_outgoing, outgoing_secrets) = secrets.tx;
         Ok(Self {
-            incoming: RecordKey::new(rustls.is_tls13(), secrets.rx)?,
-            outgoing: RecordKey::new(rustls.is_tls13(), secrets.tx)?,
+            incoming: RecordKey::new(rustls.is_tls13(), next_incoming, incoming_secrets)?,
+            outgoing: RecordKey::new(rustls.is_tls13(), next_outgoing, outgoing_secrets)?,
             rustls,
             records_max,
             owes_new_key: false,
@@ -162,7 +164,8 @@ impl Traffic {
                     count(&mut self.empty_records, EMPTY_RECORDS_MAX, PeerMisbehaved::TooManyEmptyFragments)?;
                 }
                 ContentType::ApplicationData => {
-                    (self.empty_records, self.new_keys) = (0, 0);
+                    self.empty_records = 0;
+                    self.new_keys = 0;
                     take(content);
                 }
                 ContentType::Alert | ContentType::Handshake if content.is_empty() => {
@@ -246,7 +249,8 @@ impl Traffic {
             [1] => self.owes_new_key = true,
             _ => return Err(InvalidMessage::InvalidKeyUpdate.into()),
         }
-        self.incoming = RecordKey::new(true, self.rustls.next_incoming()?)?;
+        let (number, secrets) = self.rustls.next_incoming()?;
+        self.incoming = RecordKey::new(true, number, secrets)?;
         Ok(())
     }
 
@@ -312,7 +316,8 @@ impl Traffic {
         let is_request = !std::mem::take(&mut self.owes_new_key);
         let message = [u8::from(HandshakeType::KeyUpdate), 0, 0, 1, u8::from(is_request)];
         self.send(ContentType::Handshake, &message, unsent);
-        self.outgoing = RecordKey::new(true, self.rustls.next_outgoing()?)?;
+        let (number, secrets) = self.rustls.next_outgoing()?;
+        self.outgoing = RecordKey::new(true, number, secrets)?;
         Ok(())
     }
 

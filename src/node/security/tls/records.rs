@@ -67,7 +67,7 @@ impl RecordKey {
     ///
     /// # Errors
     /// The cipher suite is unknown.
-    pub(super) fn new(is_tls13: bool, (number, secrets): (u64, ConnectionTrafficSecrets)) -> Result<Self, Error> {
+    pub(super) fn new(is_tls13: bool, number: u64, secrets: ConnectionTrafficSecrets) -> Result<Self, Error> {
         let (algorithm, format, key, secret_iv) = match &secrets {
             ConnectionTrafficSecrets::Aes128Gcm { key, iv } => (&AES_128_GCM, Format::Tls12Aes, key, iv),
             ConnectionTrafficSecrets::Aes256Gcm { key, iv } => (&AES_256_GCM, Format::Tls12Aes, key, iv),
@@ -151,7 +151,8 @@ impl RecordKey {
     /// # Errors
     /// No record after a handshake has such a header.
     pub(super) fn next_len(&self, received: &[u8]) -> Result<Option<usize>, Error> {
-        let (Some(len), [kind, version, ..]) = (record_len(received), received) else { return Ok(None) };
+        let Some(len) = record_len(received) else { return Ok(None) };
+        let [kind, version, ..] = received else { return Ok(None) };
         let kind = ContentType::from(*kind);
         let is_expected = match kind {
             ContentType::ApplicationData => true,
