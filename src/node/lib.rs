@@ -20,7 +20,7 @@
 //! | `metrics` | what one core counts |
 //! | `advertised_brokers` | which brokers clients are told, and at which addresses |
 //! | `lease` | whether this broker can be sure that it still leads a partition |
-//! | `write_refusals` | which partitions refuse writes with `acks=all` |
+//! | `write_refusals` | why a topic refuses a writer, and which partitions refuse writes with `acks=all` |
 //! | `objective` | throttles heavy producers, so that light ones meet the latency objective |
 //! | `producer_id_throttle` | delays new producer IDs while the node remembers too many |
 //! | `move_pace` | keeps the copies of the balancer's moves to their rate |

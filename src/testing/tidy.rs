@@ -147,7 +147,7 @@ const NODE_EDGES: Edges = &[
     ("requests", &["advertised_brokers", "net", "shard"]),
     ("replication", &["disks", "lease", "peers", "shard"]),
     ("coordinator", &["cores", "logging_rate_limit", "net/timeline", "shard"]),
-    ("produce", &["coordinator/transactions", "cores", "net", "requests", "security", "shard"]),
+    ("produce", &["coordinator/transactions", "cores", "net", "requests", "security", "shard", "write_refusals"]),
     ("fetch", &["cores", "metrics", "net", "requests", "shard"]),
     ("replica_fetch", &["metrics", "net", "replication"]),
     ("forward", &["net"]),

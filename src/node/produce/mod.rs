@@ -23,12 +23,11 @@ use crate::cores::resolve::{Resolved, led_partition};
 use crate::net::request_memory::Reservation;
 use crate::net::{Close, Handled, RequestContext, TimedResponse};
 use crate::requests::current_leaders::tell_producer;
+use crate::write_refusals::{Writer, refusal_of_topic};
 use batch_memory::separate_batches;
 use bytes::BytesMut;
 use coreline_audit::Actor;
-use coreline_cluster::controller::mirrors::{TopicState, read_only_message};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
-use coreline_cluster::settings::is_restoring;
 use coreline_config::ListenerId;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
@@ -201,8 +200,10 @@ impl ProduceHandler {
             version: request.header.api_version,
             acks,
             transaction: check_transaction(&rights, transactional_id.as_deref(), &produce),
-            admin: request.header.client_id.as_deref() == Some(ADMIN_CLIENT_ID),
-            is_of_node: session.borrow().is_of_node,
+            writer: Writer {
+                is_node: session.borrow().is_of_node,
+                is_admin_client: request.header.client_id.as_deref() == Some(ADMIN_CLIENT_ID),
+            },
         };
         let note_write =
             |topic: &TopicImage| session.borrow_mut().note_access(self.shard.audit.as_ref(), &request, topic, true);
@@ -273,7 +274,7 @@ impl ProduceHandler {
                 "" => Err(missing),
                 name => rights.check(Operation::Write, Resource::Topic(name)).and_then(|()| found.ok_or(missing)),
             };
-            let has_schemas = !checks.is_of_node && found.is_ok_and(|topic| is_registry_topic(&topic.name));
+            let has_schemas = !checks.writer.is_node && found.is_ok_and(|topic| is_registry_topic(&topic.name));
             let mut is_written = false;
             let mut outcome = TopicOutcome { name, id, partitions: Vec::with_capacity(partitions.len()) };
             for (p, partition) in partitions.into_iter().enumerate() {
@@ -319,28 +320,8 @@ impl ProduceHandler {
     ) -> Result<(PartitionId, Target), Refusal> {
         let (Resolved { id, shard }, partition) =
             led_partition(&self.shard, topic, index).map_err(|code| (code, None))?;
-        if topic.is_audit_log() {
-            if !checks.is_of_node {
-                return Err((
-                    ErrorCode::InvalidTopicException,
-                    Some(format!("Only the cluster writes to {}.", topic.name)),
-                ));
-            }
-        } else if topic.internal && !checks.admin {
-            return Err((ErrorCode::InvalidTopicException, Some(format!("{} is an internal topic.", topic.name))));
-        }
-        if let Some(mirrored) = image.mirrors.read_only(topic.id) {
-            // The end of a promotion is moments away, so producers get an error after which they try again.
-            let is_due = mirrored.state == TopicState::Promoting;
-            let code = if is_due { ErrorCode::NotEnoughReplicas } else { ErrorCode::PolicyViolation };
-            return Err((code, Some(read_only_message(&topic.name, &mirrored.link))));
-        }
-        if is_restoring(topic) {
-            let name = &topic.name;
-            let why = format!(
-                "Topic {name} is not completely restored. Wait for `coreline restore --topic`, or run it again."
-            );
-            return Err((ErrorCode::PolicyViolation, Some(why)));
+        if let Some((code, message)) = refusal_of_topic(image, topic, checks.writer) {
+            return Err((code, Some(message)));
         }
         if checks.acks == ACKS_ALL
             && let Some(shortfall) = self.shard.write_refusals.of(&self.shard.config, image, topic, index, partition)
@@ -453,10 +434,7 @@ struct Checks {
     acks: i16,
     /// Whether the client may write in the transaction. An error refuses all records.
     transaction: Result<(), Refusal>,
-    /// The client may write to internal topics.
-    admin: bool,
-    /// A node writes in its own name.
-    is_of_node: bool,
+    writer: Writer,
 }
 
 impl Checks {
