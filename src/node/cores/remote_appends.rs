@@ -50,7 +50,8 @@ impl RemoteAppends {
         let id = self.next_id.get();
         self.next_id.set(id + 1);
         let (sender, reply) = oneshot();
-        self.waiting.borrow_mut().insert(id, sender);
+        let before = self.waiting.borrow_mut().insert(id, sender);
+        assert!(before.is_none(), "the id of an append is used once");
         self.uncommitted.borrow_mut().extend(until_committed.map(|until_committed| (id, until_committed)));
         permit.post(Event::Append { id, request: Box::new(request), quota: TimeQuota::of_request() });
         reply

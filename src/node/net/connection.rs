@@ -408,6 +408,7 @@ impl<S: Stream> Connection<S> {
     /// returned. Nothing else may hold the connection.
     pub(super) fn into_parts(self: Rc<Self>) -> (S, Session, ConnectionSlot) {
         let connection = Rc::into_inner(self).expect("nothing else holds a connection that moves");
+        assert_eq!(connection.pipeline.unfinished(), 0, "a connection moves once all responses are written");
         let session = connection.session.borrow().clone();
         (connection.stream, session, connection.slot)
     }
@@ -588,6 +589,7 @@ impl<S: Stream> Connection<S> {
         info: RequestInfo,
         usage: &Usage,
     ) -> Result<(), End> {
+        assert_eq!(self.pipeline.unfinished(), 0, "responses are written in the order of their requests");
         let runtime = &shard.runtime;
         let len = response.checked_len(&info)?;
         let TimedResponse { frame, mut timeline } = response;

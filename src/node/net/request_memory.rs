@@ -286,6 +286,7 @@ impl Reservation {
     }
 
     fn grow(&mut self, more: usize) {
+        assert!(!matches!(self.kind, Kind::Small), "only a request with a buffer of its own grows");
         self.memory.large.set(self.memory.large.get() + more);
         self.bytes += more;
     }

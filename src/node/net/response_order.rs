@@ -70,6 +70,7 @@ impl Pipeline {
         self.unfinished.set(self.unfinished.get() + 1);
         let response = self.begin(response);
         self.queue.borrow_mut().push_back(Pending { response, info, memory });
+        assert!(self.queue.borrow().len() <= self.unfinished.get(), "each response in the queue is unfinished");
         true
     }
 
