@@ -1,6 +1,6 @@
 //! Appends of the node's own records, such as audit events and dead letters.
 
-use super::messages::{AppendRequest, PartitionReply, PartitionRequest};
+use super::messages::{AppendRequest, PartitionBatch, PartitionReply, PartitionRequest};
 use super::partition_requests::scatter;
 use super::resolve::led_partition;
 use crate::Shard;
@@ -38,7 +38,8 @@ pub async fn append_as_leader(
         other => unreachable!("expected the result of an append, got {other:?}"),
     };
     let stopping = || Err(AppendError::new(ErrorCode::NotLeaderOrFollower, "the node is shutting down"));
-    let mut results = scatter(shard, vec![(owner, (id, BytesMut::from(batch), None))], wrap, unwrap, stopping).await;
+    let batch = PartitionBatch { id, records: BytesMut::from(batch), guard: None };
+    let mut results = scatter(shard, vec![(owner, batch)], wrap, unwrap, stopping).await;
     drop(permit);
     results.remove(0).map(drop).map_err(|error| CommandError::new(error.code, error.message))
 }

@@ -2,8 +2,8 @@
 //! to other shards go through the mesh.
 
 use super::messages::{
-    AppendReply, AppendRequest, BrokerMesh, EpochEndLookup, OffsetLookup, PartitionReply, PartitionRequest, Reply,
-    Request,
+    AppendReply, AppendRequest, BrokerMesh, EpochEndLookup, OffsetLookup, PartitionBatch, PartitionReply,
+    PartitionRequest, Reply, Request,
 };
 use super::partition_reads::read_here;
 use super::pauses::Pauses;
@@ -47,25 +47,25 @@ pub(crate) fn append(
     let store = &shard.store;
     let runtime = &shard.runtime;
     let lease = &shard.lease;
-    let shard = shard.id;
+    let shard_id = shard.id;
     let origin = AppendOrigin { acks, now_ms };
-    let tiered_starts = store.tiered_starts(batches.iter().map(|(id, ..)| *id));
+    let tiered_starts = store.tiered_starts(batches.iter().map(|batch| batch.id));
     let mut batches = batches.into_iter();
     let appends = (0..batches.len()).map(move |done| {
-        store.prefetch(done, batches.as_slice().iter().map(|(id, ..)| *id));
-        let (id, batch, guard) = batches.next().expect("they were counted");
+        store.prefetch(done, batches.as_slice().iter().map(|batch| batch.id));
+        let PartitionBatch { id, records, guard } = batches.next().expect("they were counted");
         if is_light {
             store.log(id).favour(arrived);
         }
-        (id, batch, TxnAppend { guard, by_coordinator: false })
+        (id, records, TxnAppend { guard, by_coordinator: false })
     });
     let outcomes = match within {
         None if lease.holds(arrived) => Either::Left(store.append_each(appends, origin)),
         within => {
-            let begin = |(id, batch, txn)| match lease.is_in_doubt(id, arrived) {
+            let begin = |(id, records, txn)| match lease.is_in_doubt(id, arrived) {
                 true => Either::Left(ready(Err(AppendError::new(ErrorCode::NotLeaderOrFollower, IN_DOUBT)))),
                 false => Either::Right(
-                    store.log(id).append(Append::batch(batch, origin, txn).holding(until_committed.clone())),
+                    store.log(id).append(Append::batch(records, origin, txn).holding(until_committed.clone())),
                 ),
             };
             let appends: Vec<_> = appends.map(begin).collect();
@@ -92,7 +92,7 @@ pub(crate) fn append(
                 appended.log_start_offset = start;
             }
         }
-        AppendReply { results, shard, arrived, times: last }
+        AppendReply { results, shard: shard_id, arrived, times: last }
     }
 }
 

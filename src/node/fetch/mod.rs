@@ -16,7 +16,7 @@ mod waiting_memory;
 mod wakeup;
 
 use crate::Shard;
-use crate::cores::messages::{PartitionRead, PartitionReply, PartitionRequest};
+use crate::cores::messages::{PartitionRead, PartitionReply, PartitionRequest, WatchedPartition};
 use crate::cores::partition_gate::GatePermit;
 use crate::cores::partition_reads::read_here;
 use crate::cores::partition_requests::{scatter, stopping};
@@ -54,7 +54,7 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 use waiting_memory::LongPolls;
-use wakeup::{Seen, Watches};
+use wakeup::Watches;
 
 /// `min.incremental.fetch.session.eviction.ms`.
 const SESSION_EVICTION_MS: i64 = 120_000;
@@ -101,14 +101,14 @@ impl Limits {
     /// cores would otherwise read a whole response each, and all but one of them in vain.
     ///
     /// Each has room for 2 partitions with a limit of `partition_bytes`, so that a small batch does not keep a large one out.
-    fn of_each(&self, cores: usize, partition_bytes: usize) -> usize {
+    fn max_bytes_per_core(&self, cores: usize, partition_bytes: usize) -> usize {
         let least = self.min_bytes.max(2 * partition_bytes.min(PARTITION_BYTES_MAX));
         (self.max_bytes / cores.max(1)).max(least).min(self.max_bytes)
     }
 }
 
 /// One partition of a request.
-struct Item {
+struct PartitionFetch {
     /// The shard that owns the partition, and the read. `None` if the partition could not be resolved.
     target: Option<(ShardId, PartitionRead)>,
     /// The follower that the client should read from.
@@ -116,43 +116,53 @@ struct Item {
     result: Result<ReadResult, ErrorCode>,
     /// True for errors that are sent at once. With an unknown topic the fetch waits, because the topic may still be
     /// created.
-    log_error: bool,
+    is_error_urgent: bool,
     /// Set if records were found and dropped before a wait: the end offset at that time. Until the fetch ends, and reads all
     /// of them again, only what follows is read, and added to `result.available`.
     more_from: Option<Offset>,
 }
 
-impl Item {
+impl PartitionFetch {
     fn len(&self) -> usize {
         self.result.as_ref().map_or(0, |r| r.records.iter().map(Bytes::len).sum())
     }
 
     /// Returns the number of bytes that count towards `fetch.min.bytes`. This includes records beyond the request's
     /// size limit, up to the partition's own limit.
-    fn ready(&self) -> usize {
-        let (Ok(result), Some((_, read))) = (&self.result, &self.target) else { return 0 };
+    fn ready_bytes(&self) -> usize {
+        let Ok(result) = &self.result else { return 0 };
+        let Some((_, read)) = &self.target else { return 0 };
         self.len().max(result.available.min(read.request.max_bytes))
     }
 
     /// Returns true if the response must not wait for more records.
     fn is_urgent(&self) -> bool {
-        self.log_error || self.result.as_ref().is_ok_and(|result| result.behind || self.preferred.is_some())
+        self.is_error_urgent || self.result.as_ref().is_ok_and(|result| result.behind || self.preferred.is_some())
     }
 
     /// Returns true if an earlier leader may have served records from the requested offset on.
     fn is_before_unknown_end(&self) -> bool {
-        let (Ok(result), Some((_, read))) = (&self.result, &self.target) else { return false };
+        let Ok(result) = &self.result else { return false };
+        let Some((_, read)) = &self.target else { return false };
         result.end_bounds.is_some_and(|bounds| read.request.offset < bounds.high_watermark)
+    }
+
+    /// Ends the reads of a partition that this node no longer serves.
+    fn fail(&mut self, code: ErrorCode) {
+        self.target = None;
+        self.result = Err(code);
+        self.is_error_urgent = true;
     }
 
     fn set(&mut self, result: Result<ReadResult, ReadError>) {
         let before = self.more_from.and(self.result.as_ref().ok()).map_or(0, |result| result.available);
-        self.log_error = result.is_err();
+        self.is_error_urgent = result.is_err();
         self.result = result.map_err(|error| {
             tracing::debug!("fetch: {error}");
             error.code
         });
-        let (Some((_, read)), Ok(result)) = (&self.target, &mut self.result) else { return };
+        let Some((_, read)) = &self.target else { return };
+        let Ok(result) = &mut self.result else { return };
         result.available += before;
         if read.request.offset < result.followers_begin || result.end_bounds.is_some() {
             // The follower may have deleted the record, and would send the client back, again and again. Nor does it know the end
@@ -320,7 +330,7 @@ impl FetchHandler {
             let unknown = items.iter_mut().filter(|item| matches!(item.result, Err(ErrorCode::KafkaStorageError)));
             unknown.for_each(|item| item.result = Err(ErrorCode::NotLeaderOrFollower));
         }
-        let bytes: usize = items.iter().map(Item::len).sum();
+        let bytes: usize = items.iter().map(PartitionFetch::len).sum();
         if bytes == 0 {
             // Some readers take an empty response below the high watermark for a gap, and skip it. Beside the records of other
             // partitions, size limits cause the same, and an error would make the client back off.
@@ -340,7 +350,7 @@ impl FetchHandler {
         };
         context.session.borrow_mut().remember_fetch_session(selection.session_id);
         self.count(&items, &selection.include, pauses).await;
-        let mut topics = collect(&plan, items, &selection.include, limits.isolation, pauses).await;
+        let mut topics = response_topics(&plan, items, &selection.include, limits.isolation, pauses).await;
         pauses.after(reads.len()).await;
         let leaders = tell_consumer(&self.shard, context.listener(), request.header.api_version, &mut topics);
         let mut encoder = Encoder::new(request, ErrorCode::None, selection.session_id, &topics);
@@ -357,7 +367,7 @@ impl FetchHandler {
 
     /// Keeps a consumer from resetting its position because of a follower's log, which may just have been emptied. It was not sent
     /// here for its rack, so without a leader epoch it takes this broker for the leader.
-    fn refer_to_leader(&self, item: &mut Item) {
+    fn refer_to_leader(&self, item: &mut PartitionFetch) {
         let Some((_, read)) = item.target.filter(|(_, read)| read.request.current_leader_epoch.is_none()) else {
             return;
         };
@@ -390,9 +400,9 @@ impl FetchHandler {
     }
 
     /// Counts reads by topic, and the errors in the response. Partitions of one topic follow each other in a request.
-    async fn count(&self, items: &[Item], include: &[bool], pauses: &Pauses<'_>) {
+    async fn count(&self, items: &[PartitionFetch], include: &[bool], pauses: &Pauses<'_>) {
         let meters = &self.shard.meters;
-        let topic = |item: &Item| item.target.as_ref().map(|(_, read)| read.id.topic);
+        let topic = |item: &PartitionFetch| item.target.as_ref().map(|(_, read)| read.id.topic);
         let mut include = include.iter();
         for of_topic in items.chunk_by(|a, b| topic(a) == topic(b)) {
             let mut fetches = TopicFetches { reads: of_topic.len() as u64, ..TopicFetches::default() };
@@ -438,7 +448,7 @@ impl FetchHandler {
         limits: Limits,
         place: Option<ConsumerPlace<'_>>,
         context: &RequestContext,
-    ) -> (Vec<Item>, u64) {
+    ) -> (Vec<PartitionFetch>, u64) {
         let image = self.shard.image();
         let mut allowed = AllowedTopics { context, last: None, noted: None };
         let item = |(partition, wanted): &(PartitionRef, Wanted)| {
@@ -447,8 +457,14 @@ impl FetchHandler {
                 // An unknown topic may still be created, so the fetch waits. A client that must look for another leader
                 // does not wait.
                 Err(code) => {
-                    let log_error = code == ErrorCode::NotLeaderOrFollower;
-                    return Item { target: None, preferred: None, result: Err(code), log_error, more_from: None };
+                    let is_error_urgent = code == ErrorCode::NotLeaderOrFollower;
+                    return PartitionFetch {
+                        target: None,
+                        preferred: None,
+                        result: Err(code),
+                        is_error_urgent,
+                        more_from: None,
+                    };
                 }
             };
             let place = place.filter(|_| partition.leader == self.shard.node_id());
@@ -461,7 +477,13 @@ impl FetchHandler {
                 current_leader_epoch: known_epoch(wanted.current_leader_epoch),
             };
             let target = Some((resolved.shard, PartitionRead { id: resolved.id, request }));
-            Item { target, preferred, result: Ok(ReadResult::default()), log_error: false, more_from: None }
+            PartitionFetch {
+                target,
+                preferred,
+                result: Ok(ReadResult::default()),
+                is_error_urgent: false,
+                more_from: None,
+            }
         };
         (Pauses::new(&self.shard.runtime).collect(plan.partitions.iter().map(item)).await, image.index)
     }
@@ -497,10 +519,10 @@ impl FetchHandler {
             // Consumers try again after this error, and do not take a part of the topic for all of it.
             return Err(ErrorCode::ReplicaNotAvailable);
         }
-        let found = replica_of(&self.shard, topic, partition.index)?;
+        let (resolved, replica) = replica_of(&self.shard, topic, partition.index)?;
         // Other brokers use an API of their own, `replica_fetch`.
-        let answers = !limits.is_broker && limits.may_read(found.1, self.shard.node_id());
-        if answers { Ok(found) } else { Err(ErrorCode::NotLeaderOrFollower) }
+        let answers = !limits.is_broker && limits.may_read(replica, self.shard.node_id());
+        if answers { Ok((resolved, replica)) } else { Err(ErrorCode::NotLeaderOrFollower) }
     }
 
     /// Reads until there are enough records, an error must be sent at once, or the time is over. These are the conditions of
@@ -509,7 +531,7 @@ impl FetchHandler {
     /// new segment begins.
     async fn read_until_enough(
         &self,
-        items: &mut [Item],
+        items: &mut [PartitionFetch],
         mut image_index: u64,
         limits: Limits,
         timeline: &mut Timeline,
@@ -539,11 +561,11 @@ impl FetchHandler {
             timeline.mark(Stage::Read, now.plus(took).nanos);
             now = runtime.now();
             timeline.mark(if due.iter().all(|id| *id == self.shard.id) { Stage::Read } else { Stage::Hop }, now.nanos);
-            let ready = items.iter().fold(0_usize, |sum, item| sum.saturating_add(item.ready()));
-            let is_enough = ready >= limits.min_bytes || due.is_empty() || items.iter().any(Item::is_urgent);
+            let ready = items.iter().fold(0_usize, |sum, item| sum.saturating_add(item.ready_bytes()));
+            let is_enough = ready >= limits.min_bytes || due.is_empty() || items.iter().any(PartitionFetch::is_urgent);
             let left = deadline.since(now);
             if !is_enough && !left.is_zero() {
-                let seen = pause(items, limits.isolation);
+                let seen = drop_records_before_wait(items, limits.isolation);
                 pauses.after(items.len()).await;
                 due = self.watches.wait(runtime, &seen, left).await;
                 now = runtime.now();
@@ -555,7 +577,7 @@ impl FetchHandler {
                 // The time is over, or the node stops.
                 deadline = now;
             }
-            due = end_pause(items);
+            due = reread_dropped_records(items);
             if due.is_empty() {
                 return;
             }
@@ -569,7 +591,7 @@ impl FetchHandler {
     /// with it. While the gate is closed, others get the turn.
     async fn enter_gate(
         &self,
-        items: &mut [Item],
+        items: &mut [PartitionFetch],
         limits: Limits,
         image_index: &mut u64,
         due: &mut BTreeSet<ShardId>,
@@ -597,7 +619,13 @@ impl FetchHandler {
 
     /// Has partitions that have moved since the image `image_index` read on their new shard. Partitions that this node
     /// no longer serves get an error.
-    fn follow_moves(&self, items: &mut [Item], limits: Limits, image_index: &mut u64, due: &mut BTreeSet<ShardId>) {
+    fn follow_moves(
+        &self,
+        items: &mut [PartitionFetch],
+        limits: Limits,
+        image_index: &mut u64,
+        due: &mut BTreeSet<ShardId>,
+    ) {
         let image = self.shard.image();
         if image.index == *image_index {
             return;
@@ -607,26 +635,27 @@ impl FetchHandler {
             let Some((shard, read)) = &mut item.target else { continue };
             let topic = image.topic_by_id(read.id.topic);
             if topic.is_some_and(|topic| topic.is_trashed()) {
-                (item.target, item.result, item.log_error) = (None, Err(ErrorCode::UnknownTopicOrPartition), true);
+                item.fail(ErrorCode::UnknownTopicOrPartition);
                 continue;
             }
             // If the partition was deleted, its shard says so.
             let Some(partition) = topic.and_then(|topic| topic.partition(read.id.index.0)) else { continue };
             if !limits.may_read(partition, self.shard.node_id()) {
-                (item.target, item.result, item.log_error) = (None, Err(ErrorCode::NotLeaderOrFollower), true);
+                item.fail(ErrorCode::NotLeaderOrFollower);
                 continue;
             }
-            let now = self.shard.core_of(partition);
-            if now != *shard {
-                *shard = now;
-                due.insert(now);
+            let owner = self.shard.core_of(partition);
+            if owner != *shard {
+                *shard = owner;
+                due.insert(owner);
             }
         }
     }
 
     /// Returns true for a partition of this shard whose offsets are still those of its last read.
-    fn is_unchanged(&self, item: &Item) -> bool {
-        let (Some((shard, read)), Ok(last)) = (&item.target, &item.result) else { return false };
+    fn is_unchanged(&self, item: &PartitionFetch) -> bool {
+        let Some((shard, read)) = &item.target else { return false };
+        let Ok(last) = &item.result else { return false };
         let seen = (last.log_start_offset, last.last_stable_offset, last.high_watermark);
         let ends = || self.shard.store.log(read.id).end_offsets();
         *shard == self.shard.id
@@ -637,7 +666,7 @@ impl FetchHandler {
     /// read took on the slowest shard. With `only_changed`, [unchanged](Self::is_unchanged) partitions keep their results.
     async fn read(
         &self,
-        items: &mut [Item],
+        items: &mut [PartitionFetch],
         due: &BTreeSet<ShardId>,
         only_changed: bool,
         limits: Limits,
@@ -658,7 +687,7 @@ impl FetchHandler {
             pauses.step().await;
         }
         let partition_bytes = reads.iter().map(|(_, read)| read.request.max_bytes).max();
-        let max_bytes = limits.of_each(due.len(), partition_bytes.unwrap_or(0));
+        let max_bytes = limits.max_bytes_per_core(due.len(), partition_bytes.unwrap_or(0));
         let (results, took) = if self.is_remote(due) {
             Box::pin(self.read_on_shards(reads, max_bytes)).await
         } else {
@@ -667,6 +696,7 @@ impl FetchHandler {
             self.shard.current_request.waited_for_disk(read.waits);
             (read.results, read.took)
         };
+        assert_eq!(results.len(), places.len(), "a result for each read");
         for (place, result) in places.into_iter().zip(results) {
             items[place].set(result);
             pauses.step().await;
@@ -697,33 +727,38 @@ impl FetchHandler {
 
 /// Drops the records of a fetch that is about to wait for more: their memory, which nothing counts, would be held for as
 /// long as the client likes. Returns the end offsets that the fetch has seen on each shard.
-fn pause(items: &mut [Item], isolation: Isolation) -> BTreeMap<ShardId, Vec<Seen>> {
-    let mut seen: BTreeMap<ShardId, Vec<Seen>> = BTreeMap::new();
+fn drop_records_before_wait(
+    items: &mut [PartitionFetch],
+    isolation: Isolation,
+) -> BTreeMap<ShardId, Vec<WatchedPartition>> {
+    let mut seen: BTreeMap<ShardId, Vec<WatchedPartition>> = BTreeMap::new();
     for item in items {
-        let (Some((shard, read)), Ok(result)) = (&item.target, &mut item.result) else { continue };
+        let Some((shard, read)) = &item.target else { continue };
+        let Ok(result) = &mut item.result else { continue };
         let end = match isolation {
             Isolation::ReadUncommitted => result.high_watermark,
             Isolation::ReadCommitted => result.last_stable_offset,
             Isolation::Replica => unreachable!("followers do not use this API"),
         };
-        seen.entry(*shard).or_default().push((read.id, end, isolation));
+        seen.entry(*shard).or_default().push(WatchedPartition { id: read.id, seen_end: end, isolation });
         if result.available > 0 {
-            (result.records, result.aborted) = (Vec::new(), Vec::new());
+            result.records = Vec::new();
+            result.aborted = Vec::new();
             item.more_from = Some(end);
         }
     }
     seen
 }
 
-/// Has all records read again that [`pause`] has dropped. Returns their shards.
-fn end_pause(items: &mut [Item]) -> BTreeSet<ShardId> {
-    let shard = |item: &mut Item| item.more_from.take().and(item.target).map(|(shard, _)| shard);
+/// Has all records read again that [`drop_records_before_wait`] has dropped. Returns their shards.
+fn reread_dropped_records(items: &mut [PartitionFetch]) -> BTreeSet<ShardId> {
+    let shard = |item: &mut PartitionFetch| item.more_from.take().and(item.target).map(|(shard, _)| shard);
     items.iter_mut().filter_map(shard).collect()
 }
 
 /// Drops records beyond the size limit. Each shard has applied the limit to its own partitions only, so the partitions
 /// of all shards may exceed it. The first records stay, whatever their size.
-fn apply_size_limit(items: &mut [Item], max_bytes: usize) {
+fn apply_size_limit(items: &mut [PartitionFetch], max_bytes: usize) {
     let mut left = max_bytes;
     let mut is_first = true;
     for item in items {
@@ -772,7 +807,7 @@ async fn session_request(version: i16, fetch: FetchRequest, pauses: &Pauses<'_>)
     SessionRequest { session_id: fetch.session_id, epoch, uses_topic_ids, partitions, forgotten }
 }
 
-fn summary(item: &Item) -> Read {
+fn summary(item: &PartitionFetch) -> Read {
     match &item.result {
         Ok(result) => Read {
             error: ErrorCode::None,
@@ -788,9 +823,9 @@ fn summary(item: &Item) -> Read {
 }
 
 /// Returns the partitions of the response. Neighbouring partitions of one topic share an entry.
-async fn collect(
+async fn response_topics(
     plan: &FetchPlan,
-    items: Vec<Item>,
+    items: Vec<PartitionFetch>,
     include: &[bool],
     isolation: Isolation,
     pauses: &Pauses<'_>,
@@ -815,7 +850,7 @@ async fn collect(
     topics
 }
 
-fn fetched(index: i32, item: Item, isolation: Isolation) -> FetchedPartition {
+fn fetched(index: i32, item: PartitionFetch, isolation: Isolation) -> FetchedPartition {
     match item.result {
         Ok(result) => FetchedPartition {
             index,
@@ -831,7 +866,7 @@ fn fetched(index: i32, item: Item, isolation: Isolation) -> FetchedPartition {
         },
         Err(error) => {
             let partition = FetchedPartition::error(index, error);
-            if item.log_error { FetchedPartition { aborted: None, ..partition } } else { partition }
+            if item.is_error_urgent { FetchedPartition { aborted: None, ..partition } } else { partition }
         }
     }
 }

@@ -32,11 +32,14 @@ pub(super) enum LongPoll<'a> {
 }
 
 /// The counted memory of a waiting fetch. Dropping the value returns the bytes.
-pub(super) struct CountedBytes<'a>(&'a LongPolls, usize);
+pub(super) struct CountedBytes<'a> {
+    polls: &'a LongPolls,
+    bytes: usize,
+}
 
 impl Drop for CountedBytes<'_> {
     fn drop(&mut self) {
-        self.0.held.set(self.0.held.get() - self.1);
+        self.polls.held.set(self.polls.held.get() - self.bytes);
     }
 }
 
@@ -55,7 +58,7 @@ impl LongPolls {
         }
         if self.held.get() + bytes <= self.max {
             self.held.set(self.held.get() + bytes);
-            return LongPoll::Wait(Some(CountedBytes(self, bytes)));
+            return LongPoll::Wait(Some(CountedBytes { polls: self, bytes }));
         }
         let wait_ms = std::mem::take(&mut fetch.max_wait_ms).clamp(0, DELAY_MS);
         LongPoll::ReadOnce(Duration::from_millis(wait_ms.unsigned_abs().into()))

@@ -12,7 +12,7 @@
 //! leader epoch, because another broker may lead it, and when it is deleted.
 
 use crate::Shard;
-use crate::cores::messages::Event;
+use crate::cores::messages::{Event, WatchedPartition};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_formats::id_map::IdMap;
 use coreline_formats::ids::{BrokerId, Offset, PartitionId};
@@ -28,9 +28,6 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// A partition and the end offset that a fetch has seen there, for its isolation level.
-pub(super) type Seen = (PartitionId, Offset, Isolation);
-
 /// End offsets beyond any that a fetch has seen: every watch on the partition fires.
 const BEYOND_ALL: EndOffsets = EndOffsets {
     log_start: Offset(0),
@@ -43,19 +40,30 @@ const BEYOND_ALL: EndOffsets = EndOffsets {
 /// The most partitions of a watch, which is added and removed in one step. A larger fetch has several.
 const WATCHED_MAX: usize = 1024;
 
-/// Identifies a watch: the shard whose fetch waits, and the id that this shard has given.
-type Key = (ShardId, u64);
+/// Identifies a watch.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct WatchKey {
+    /// The shard whose fetch waits.
+    shard: ShardId,
+    /// The id that this shard has given.
+    id: u64,
+}
 
-/// One watch on a partition, with the end offset that it has seen.
-type Watching = (Offset, Isolation, Key);
+/// One watch on a partition.
+struct Watch {
+    key: WatchKey,
+    /// The end offset that the fetch has seen, for its isolation level.
+    seen_end: Offset,
+    isolation: Isolation,
+}
 
 /// The watches on the partitions of one shard, and the waiting fetches of this shard.
 pub struct Watches {
     here: ShardId,
     next_id: Cell<u64>,
     /// Holds exactly the partitions of the watches in `watched`. Most have one watch, which then takes no allocation.
-    by_partition: RefCell<IdMap<SmallVec<Watching, 1>>>,
-    watched: RefCell<BTreeMap<Key, Vec<PartitionId>>>,
+    by_partition: RefCell<IdMap<SmallVec<Watch, 1>>>,
+    watched: RefCell<BTreeMap<WatchKey, Vec<PartitionId>>>,
     /// Ordered, so that a stop ends the waits in the same order each time: simulations must be reproducible.
     waiting: RefCell<BTreeMap<u64, Rc<Waiter>>>,
     /// Sends an event without waiting.
@@ -152,7 +160,7 @@ impl Watches {
     pub(super) async fn wait(
         self: &Rc<Self>,
         runtime: &Runtime,
-        partitions: &BTreeMap<ShardId, Vec<Seen>>,
+        partitions: &BTreeMap<ShardId, Vec<WatchedPartition>>,
         wait: Duration,
     ) -> BTreeSet<ShardId> {
         let waiter = Rc::new(Waiter::default());
@@ -182,19 +190,19 @@ impl Watches {
     fn watch(
         &self,
         waiter: &Rc<Waiter>,
-        partitions: &BTreeMap<ShardId, Vec<Seen>>,
+        partitions: &BTreeMap<ShardId, Vec<WatchedPartition>>,
         part: usize,
         is_only: bool,
-    ) -> Guard<'_> {
+    ) -> WatchGuard<'_> {
         let id = self.next_id.get();
         self.next_id.set(id + 1);
         self.waiting.borrow_mut().insert(id, Rc::clone(waiter));
-        let mut guard = Guard { watches: self, id, shards: Vec::with_capacity(partitions.len()), is_only };
+        let mut guard = WatchGuard { watches: self, id, shards: Vec::with_capacity(partitions.len()), is_only };
         for (to, all) in partitions {
             let Some(seen) = all.chunks(WATCHED_MAX).nth(part) else { continue };
             guard.shards.push(*to);
             if *to == self.here {
-                self.add((self.here, id), seen);
+                self.add(WatchKey { shard: self.here, id }, seen);
             } else {
                 (self.post)(*to, Event::Watch { id, partitions: seen.to_vec() });
             }
@@ -209,13 +217,13 @@ impl Watches {
     }
 
     /// Adds a watch of another shard.
-    pub(crate) fn on_watch(&self, from: ShardId, id: u64, partitions: &[Seen]) {
-        self.add((from, id), partitions);
+    pub(crate) fn on_watch(&self, from: ShardId, id: u64, partitions: &[WatchedPartition]) {
+        self.add(WatchKey { shard: from, id }, partitions);
     }
 
     /// Removes a watch of another shard.
     pub(crate) fn on_unwatch(&self, from: ShardId, id: u64) {
-        self.remove((from, id));
+        self.remove(WatchKey { shard: from, id });
     }
 
     /// Wakes the fetch whose watch on shard `from` has fired.
@@ -232,28 +240,30 @@ impl Watches {
         self.waiting.borrow().len()
     }
 
-    fn add(&self, key: Key, partitions: &[Seen]) {
-        let is_new =
-            |(id, seen, isolation): &Seen| (self.ends)(*id).is_some_and(|ends| ends.readable(*isolation) > *seen);
+    fn add(&self, key: WatchKey, partitions: &[WatchedPartition]) {
+        assert!(partitions.len() <= WATCHED_MAX, "a larger fetch has several watches");
+        let is_new = |watched: &WatchedPartition| {
+            (self.ends)(watched.id).is_some_and(|ends| ends.readable(watched.isolation) > watched.seen_end)
+        };
         if partitions.iter().any(is_new) {
             self.fire(key);
             return;
         }
         let mut by_partition = self.by_partition.borrow_mut();
-        for (id, seen, isolation) in partitions {
-            by_partition.get_or_default(*id).push((*seen, *isolation, key));
+        for &WatchedPartition { id, seen_end, isolation } in partitions {
+            by_partition.get_or_default(id).push(Watch { key, seen_end, isolation });
         }
-        let before = self.watched.borrow_mut().insert(key, partitions.iter().map(|(id, ..)| *id).collect());
+        let before = self.watched.borrow_mut().insert(key, partitions.iter().map(|watched| watched.id).collect());
         assert!(before.is_none(), "the id of a watch is used once");
     }
 
     fn moved(&self, id: PartitionId, ends: &EndOffsets) {
-        let mut due = SmallVec::<Key, 1>::new();
+        let mut due = SmallVec::<WatchKey, 1>::new();
         if let Some(watches) = self.by_partition.borrow_mut().get_mut(&id) {
             // All at once: thousands of fetches may wait here, and `remove` looks at each watch that is left.
-            watches.retain(|(seen, isolation, key)| {
-                let is_due = ends.readable(*isolation) > *seen;
-                due.extend(is_due.then_some(*key));
+            watches.retain(|watch| {
+                let is_due = ends.readable(watch.isolation) > watch.seen_end;
+                due.extend(is_due.then_some(watch.key));
                 !is_due
             });
         }
@@ -268,24 +278,24 @@ impl Watches {
         self.moved(id, &BEYOND_ALL);
     }
 
-    fn remove(&self, key: Key) {
+    fn remove(&self, key: WatchKey) {
         let Some(partitions) = self.watched.borrow_mut().remove(&key) else { return };
         let mut by_partition = self.by_partition.borrow_mut();
         for id in partitions {
             // A watch may name a partition twice: then the entry is already removed.
             let Some(watches) = by_partition.get_mut(&id) else { continue };
-            watches.retain(|(.., other)| *other != key);
+            watches.retain(|watch| watch.key != key);
             if watches.is_empty() {
                 by_partition.remove(&id);
             }
         }
     }
 
-    fn fire(&self, (shard, id): Key) {
-        if shard == self.here {
-            self.on_fired(self.here, id);
+    fn fire(&self, key: WatchKey) {
+        if key.shard == self.here {
+            self.on_fired(self.here, key.id);
         } else {
-            (self.post)(shard, Event::WatchFired { id });
+            (self.post)(key.shard, Event::WatchFired { id: key.id });
         }
     }
 }
@@ -313,7 +323,7 @@ fn ended_leader_epochs<'a>(
 }
 
 /// Removes the watches of a fetch, also if the fetch is dropped while it waits.
-struct Guard<'a> {
+struct WatchGuard<'a> {
     watches: &'a Watches,
     id: u64,
     shards: Vec<ShardId>,
@@ -321,12 +331,12 @@ struct Guard<'a> {
     is_only: bool,
 }
 
-impl Drop for Guard<'_> {
+impl Drop for WatchGuard<'_> {
     fn drop(&mut self) {
         let waiter = self.watches.waiting.borrow_mut().remove(&self.id);
         for shard in &self.shards {
             if *shard == self.watches.here {
-                self.watches.remove((*shard, self.id));
+                self.watches.remove(WatchKey { shard: *shard, id: self.id });
             } else if !self.is_only || waiter.as_ref().is_none_or(|w| !w.fired.borrow().contains(shard)) {
                 (self.watches.post)(*shard, Event::Unwatch { id: self.id });
             }
@@ -379,6 +389,10 @@ mod tests {
 
     const ALL: Isolation = Isolation::ReadUncommitted;
 
+    fn seen(index: i32, end: i64, isolation: Isolation) -> WatchedPartition {
+        WatchedPartition { id: partition(index), seen_end: Offset(end), isolation }
+    }
+
     fn ends(high_watermark: i64, last_stable: i64) -> EndOffsets {
         let (high_watermark, last_stable) = (Offset(high_watermark), Offset(last_stable));
         EndOffsets { high_watermark, last_stable, ..EndOffsets::default() }
@@ -402,7 +416,7 @@ mod tests {
     fn a_watch_from_another_shard_fires_once() {
         let (watches, sent) = watches();
         let other = ShardId(3);
-        watches.on_watch(other, 7, &[(partition(1), Offset(10), ALL), (partition(2), Offset(12), ALL)]);
+        watches.on_watch(other, 7, &[seen(1, 10, ALL), seen(2, 12, ALL)]);
         watches.moved(partition(2), &ends(11, 8));
         assert!(sent.borrow().is_empty());
         watches.moved(partition(1), &ends(11, 8));
@@ -410,15 +424,15 @@ mod tests {
         watches.moved(partition(2), &ends(20, 8));
         assert_eq!(*sent.borrow(), [(other, "WatchFired { id: 7 }".to_owned())]);
         // The high watermark has moved before the watch arrives.
-        watches.on_watch(other, 8, &[(partition(1), Offset(9), ALL)]);
+        watches.on_watch(other, 8, &[seen(1, 9, ALL)]);
         assert_eq!(sent.borrow().len(), 2);
-        watches.on_watch(other, 9, &[(partition(1), Offset(10), ALL), (partition(1), Offset(10), ALL)]);
+        watches.on_watch(other, 9, &[seen(1, 10, ALL), seen(1, 10, ALL)]);
         watches.on_unwatch(other, 9);
         watches.moved(partition(1), &ends(11, 8));
         watches.on_fired(other, 99);
         assert_eq!(sent.borrow().len(), 2);
         // For `read_committed` only the last stable offset counts.
-        watches.on_watch(other, 10, &[(partition(1), Offset(8), Isolation::ReadCommitted)]);
+        watches.on_watch(other, 10, &[seen(1, 8, Isolation::ReadCommitted)]);
         watches.moved(partition(1), &ends(12, 8));
         assert_eq!(sent.borrow().len(), 2);
         watches.moved(partition(1), &ends(13, 13));
@@ -430,7 +444,7 @@ mod tests {
     fn a_large_fetch_has_several_watches_and_leaves_none() {
         let world = SimWorld::new(1, SimOptions::default());
         let (runtime, (watches, sent)) = (world.node("a").runtime(), watches());
-        let many: Vec<Seen> = (0..=2 * WATCHED_MAX as i32).map(|index| (partition(index), Offset(10), ALL)).collect();
+        let many: Vec<WatchedPartition> = (0..=2 * WATCHED_MAX as i32).map(|index| seen(index, 10, ALL)).collect();
         let wanted = BTreeMap::from([(ShardId(0), many.clone()), (ShardId(1), many)]);
         let firing = async {
             runtime.sleep(Duration::from_millis(100)).await;
@@ -450,10 +464,7 @@ mod tests {
         let world = SimWorld::new(1, SimOptions::default());
         let runtime = world.node("a").runtime();
         let (watches, sent) = watches();
-        let wanted = BTreeMap::from([
-            (ShardId(0), vec![(partition(0), Offset(10), ALL)]),
-            (ShardId(1), vec![(partition(1), Offset(4), ALL)]),
-        ]);
+        let wanted = BTreeMap::from([(ShardId(0), vec![seen(0, 10, ALL)]), (ShardId(1), vec![seen(1, 4, ALL)])]);
         world.block_on(async {
             let start = runtime.now();
             let second = Duration::from_secs(1);

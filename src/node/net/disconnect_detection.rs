@@ -14,10 +14,10 @@ use std::rc::Rc;
 /// The presence of the client of one connection, on the shard that serves it. Clones are of the same client. The default
 /// is that of a request without a connection, whose client is never gone.
 #[derive(Clone, Debug, Default)]
-pub struct Presence(Rc<State>);
+pub struct Presence(Rc<PresenceFlags>);
 
 #[derive(Debug, Default)]
-struct State {
+struct PresenceFlags {
     /// The handler of the current request has asked for a watch.
     is_watched: Cell<bool>,
     /// Never becomes false again.

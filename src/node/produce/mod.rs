@@ -14,7 +14,7 @@ mod transactions;
 use crate::Shard;
 use crate::coordinator::transactions::Transactions;
 use crate::cores::messages::{
-    AppendReply, AppendRequest, BrokerMesh, PartitionReply, PartitionRequest, Reply, Request,
+    AppendReply, AppendRequest, BrokerMesh, PartitionBatch, PartitionReply, PartitionRequest, Reply, Request,
 };
 use crate::cores::partition_gate::GatePermit;
 use crate::cores::partition_requests::append;
@@ -40,7 +40,7 @@ use coreline_security::acl_binding::Operation;
 use coreline_security::time_quota::TimeQuota;
 use coreline_security::{Resource, Rights};
 use coreline_shards::{CallPermit, PostPermit, ShardId};
-use coreline_store::{Acks, AppendError, Appended, CommitTimes, UntilCommitted, VerificationGuard};
+use coreline_store::{Acks, AppendError, Appended, CommitTimes, UntilCommitted};
 use futures_util::future::LocalBoxFuture;
 use out_of_order_sequence::GapCheck;
 use producer_weight::Weight;
@@ -59,6 +59,8 @@ const BATCH_OVERHEAD: usize = 12;
 /// The smallest length of a batch of any magic.
 const BATCH_LENGTH_MIN: usize = 14;
 const MAGIC_AT: usize = 16;
+// Records that have a magic have a length.
+const _: () = assert!(BATCH_OVERHEAD <= MAGIC_AT);
 const ATTRIBUTES_AT: usize = 21;
 /// The low byte of the attributes.
 const CODEC_AT: usize = 22;
@@ -83,7 +85,8 @@ pub(crate) struct AckRule {
 
 impl AckRule {
     /// Returns the request that appends batches to a target.
-    pub(crate) fn request(self, target: Target, now_ms: i64, batches: Batches) -> AppendRequest {
+    pub(crate) fn request(self, target: Target, now_ms: i64, batches: Vec<PartitionBatch>) -> AppendRequest {
+        assert!(!target.waits || self.acks == ACKS_ALL, "only acks=all waits for other replicas");
         // With acks=0 there is no response, but the memory of the records must count until the disk has them.
         let acks = if self.acks == ACKS_ALL { Acks::All } else { Acks::Local };
         AppendRequest { acks, now_ms, batches, within: target.waits.then_some(self.timeout), is_light: self.is_light }
@@ -99,8 +102,18 @@ pub(crate) struct Target {
     pub(crate) waits: bool,
 }
 
-/// Batches for partitions. The first batch of a transaction has a guard.
-pub(crate) type Batches = Vec<(PartitionId, BytesMut, Option<VerificationGuard>)>;
+/// The position of a partition's outcome in the response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Place {
+    topic: usize,
+    partition: usize,
+}
+
+impl Place {
+    fn outcome(self, outcomes: &mut [TopicOutcome]) -> &mut PartitionOutcome {
+        &mut outcomes[self.topic].partitions[self.partition]
+    }
+}
 
 /// The records of a request by their target.
 #[derive(Default)]
@@ -115,17 +128,24 @@ pub(crate) struct RoutedBatches {
 /// The records for one target. Both lists have the same order and length.
 #[derive(Default)]
 pub(crate) struct TargetBatches {
-    /// The positions of the outcomes in the response: topic and partition.
-    pub(crate) places: Vec<(usize, usize)>,
-    pub(crate) batches: Batches,
+    pub(crate) places: Vec<Place>,
+    pub(crate) batches: Vec<PartitionBatch>,
+}
+
+impl TargetBatches {
+    fn push(&mut self, place: Place, batch: PartitionBatch) {
+        self.places.push(place);
+        self.batches.push(batch);
+    }
 }
 
 impl RoutedBatches {
     /// Takes the memory of the batches that wait for other replicas out of that of the request, which stays reserved
     /// until the answer is ready: a silent replica must not keep other clients waiting.
     fn take_memory(&mut self, of_request: &mut Reservation) {
-        let waiting = self.by_target.iter().filter(|(target, _)| target.waits).flat_map(|(_, of)| &of.batches);
-        let bytes: usize = waiting.map(|(_, batch, _)| batch.len()).sum();
+        let waiting =
+            self.by_target.iter().filter(|(target, _)| target.waits).flat_map(|(_, of_target)| &of_target.batches);
+        let bytes: usize = waiting.map(|batch| batch.records.len()).sum();
         self.memory = (bytes > 0).then(|| Rc::new(of_request.split_off(bytes)));
     }
 
@@ -136,28 +156,44 @@ impl RoutedBatches {
     }
 
     /// Looks up the shards in a newer image. A partition that is not in the image stays with its old shard, which refuses it.
-    fn reroute(self, node: &Shard, image: &ClusterImage) -> Self {
+    fn reroute(self, here: &Shard, image: &ClusterImage) -> Self {
         let mut routed = Self::default();
         for (before, TargetBatches { places, batches }) in self.by_target {
             for (place, batch) in places.into_iter().zip(batches) {
-                let topic = image.topic_by_id(batch.0.topic);
-                let partition = topic.and_then(|topic| topic.partition(batch.0.index.0));
-                let shard = partition.map_or(before.shard, |partition| node.core_of(partition));
-                let target = routed.by_target.get_or_default(Target { shard, ..before });
-                target.places.push(place);
-                target.batches.push(batch);
+                let topic = image.topic_by_id(batch.id.topic);
+                let partition = topic.and_then(|topic| topic.partition(batch.id.index.0));
+                let shard = partition.map_or(before.shard, |partition| here.core_of(partition));
+                routed.by_target.get_or_default(Target { shard, ..before }).push(place, batch);
             }
         }
         routed
     }
 }
 
-/// The outcome of the appends to one target, and when it arrived if it came from another shard. `None` if the node
-/// stops.
-pub(crate) type TargetOutcome = Option<(AppendReply, Option<Monotonic>)>;
+/// The outcome of the appends to one target.
+pub(crate) struct TargetOutcome {
+    reply: AppendReply,
+    /// When the reply arrived, if it came from another shard.
+    received: Option<Monotonic>,
+}
 
-/// The places of a target's batches in the response, and the future of their outcome.
-pub(crate) type PendingAppend = (Vec<(usize, usize)>, LocalBoxFuture<'static, TargetOutcome>);
+/// The batches for one target, which are queued or on their way to its shard.
+pub(crate) struct PendingAppend {
+    /// The place of each batch in the response.
+    places: Vec<Place>,
+    /// Gives `None` if the node stops.
+    outcome: LocalBoxFuture<'static, Option<TargetOutcome>>,
+}
+
+impl PendingAppend {
+    /// Wraps an append on this shard.
+    fn local(places: Vec<Place>, appending: impl Future<Output = AppendReply> + 'static) -> Self {
+        Self {
+            places,
+            outcome: Box::pin(async move { Some(TargetOutcome { reply: appending.await, received: None }) }),
+        }
+    }
+}
 
 /// Room for a message to another shard.
 enum Permit {
@@ -209,7 +245,7 @@ impl ProduceHandler {
             |topic: &TopicImage| session.borrow_mut().note_access(self.shard.audit.as_ref(), &request, topic, true);
         // Without a clone of the image: all shards would write to its counter with each request.
         let route = |image: &ClusterImage| (self.route(image, produce, &rights, checks, note_write), image.index);
-        let ((mut outcomes, mut routed), index) = self.shard.controller.look(route);
+        let ((mut outcomes, mut routed), image_index) = self.shard.controller.look(route);
         let schemas = (!routed.schemas.is_empty())
             .then(|| Box::new((Actor::from(session.borrow().client(&request)), std::mem::take(&mut routed.schemas))));
         // Held until all shards have their batches.
@@ -218,7 +254,7 @@ impl ProduceHandler {
         for (target, batches) in routed.by_target.iter() {
             session.borrow_mut().touched.add(target.shard, batches.places.len());
         }
-        let gaps = GapCheck { led_by: routed.by_target.keys().any(|target| target.waits).then_some(index) };
+        let gaps = GapCheck { led_by: routed.by_target.keys().any(|target| target.waits).then_some(image_index) };
         let appends = match transactional_id {
             Some(id) => {
                 timeline.mark_now(Stage::Parse, || self.shard.runtime.now().nanos);
@@ -232,8 +268,8 @@ impl ProduceHandler {
             Some((actor, batches)) => record_after(&self.shard, &actor, batches, appends),
             None => appends,
         };
-        let client = (Rc::clone(&self.shard), listener, gaps, weight);
-        Ok(Handled::Pending(Box::pin(respond(client, request, acks, outcomes, appends, timeline))))
+        let responder = Responder { shard: Rc::clone(&self.shard), listener, request, acks, gaps, weight };
+        Ok(Handled::Pending(Box::pin(responder.respond(outcomes, appends, timeline))))
     }
 
     /// Waits while one of the partitions moves to another shard, and looks up the shards again afterwards. The connection
@@ -241,7 +277,7 @@ impl ProduceHandler {
     async fn enter_gate(&self, mut routed: RoutedBatches) -> (RoutedBatches, GatePermit) {
         let gate = &self.shard.gate;
         loop {
-            let ids = routed.by_target.values().flat_map(|target| target.batches.iter().map(|(id, ..)| *id));
+            let ids = routed.by_target.values().flat_map(|target| target.batches.iter().map(|batch| batch.id));
             let moving = { ids }.find(|id| gate.is_closed(*id));
             let Some(moving) = moving else { return (routed, gate.enter()) };
             gate.wait_until_open(moving).await;
@@ -260,7 +296,7 @@ impl ProduceHandler {
     ) -> (Vec<TopicOutcome>, RoutedBatches) {
         let mut routed = RoutedBatches::default();
         let mut outcomes = Vec::with_capacity(produce.topics.len());
-        for (t, topic) in produce.topics.into_iter().enumerate() {
+        for (topic_at, topic) in produce.topics.into_iter().enumerate() {
             let ProduceTopic { name, id, partitions } = topic;
             // Version 13 has only topic ids, earlier versions only names.
             let (found, missing) = if name.is_empty() && !id.0.is_nil() {
@@ -277,7 +313,7 @@ impl ProduceHandler {
             let has_schemas = !checks.writer.is_node && found.is_ok_and(|topic| is_registry_topic(&topic.name));
             let mut is_written = false;
             let mut outcome = TopicOutcome { name, id, partitions: Vec::with_capacity(partitions.len()) };
-            for (p, partition) in partitions.into_iter().enumerate() {
+            for (partition_at, partition) in partitions.into_iter().enumerate() {
                 let known = found.and_then(|topic| match topic.partition(partition.index) {
                     Some(_) => Ok(topic),
                     None => Err(ErrorCode::UnknownTopicOrPartition),
@@ -290,12 +326,14 @@ impl ProduceHandler {
                 let (error, message) = match checked {
                     Ok(((id, target), records)) => {
                         is_written = true;
+                        let place = Place { topic: topic_at, partition: partition_at };
                         if has_schemas {
-                            routed.schemas.insert((t, p), records.to_vec());
+                            routed.schemas.insert(place, records.to_vec());
                         }
-                        let target = routed.by_target.get_or_default(target);
-                        target.places.push((t, p));
-                        target.batches.push((id, records, None));
+                        routed
+                            .by_target
+                            .get_or_default(target)
+                            .push(place, PartitionBatch { id, records, guard: None });
                         (ErrorCode::None, None)
                     }
                     Err(refusal) => refusal,
@@ -358,12 +396,14 @@ impl ProduceHandler {
             let request = rule.request(target, now_ms, batches);
             let until_committed = routed.until_committed(target);
             if target.shard == self.shard.id {
-                let appending = append(&self.shard, request, now, until_committed);
-                return (places, Box::pin(async move { Some((appending.await, None)) }));
+                return PendingAppend::local(places, append(&self.shard, request, now, until_committed));
             }
-            (places, self.send(permits.next().expect("one for each other shard"), request, until_committed))
+            let permit = permits.next().expect("one for each other shard");
+            PendingAppend { places, outcome: self.send(permit, request, until_committed) }
         };
-        by_target.into_iter().map(send).collect()
+        let appends = by_target.into_iter().map(send).collect();
+        assert!(permits.next().is_none(), "each permit was for one of the targets");
+        appends
     }
 
     /// Waits for room for a message. Returns `None` if the node stops.
@@ -382,13 +422,13 @@ impl ProduceHandler {
         permit: Option<Permit>,
         request: AppendRequest,
         until_committed: Option<UntilCommitted>,
-    ) -> LocalBoxFuture<'static, TargetOutcome> {
+    ) -> LocalBoxFuture<'static, Option<TargetOutcome>> {
         let clock = self.shard.runtime.clone();
         match permit {
             None => Box::pin(std::future::ready(None)),
             Some(Permit::Event(permit)) => {
                 let reply = self.remote_appends.send(permit, request, until_committed);
-                Box::pin(async move { Some((reply.await?, Some(clock.now()))) })
+                Box::pin(async move { Some(TargetOutcome { reply: reply.await?, received: Some(clock.now()) }) })
             }
             Some(Permit::Call(permit)) => {
                 let request = PartitionRequest::Append(request);
@@ -396,7 +436,7 @@ impl ProduceHandler {
                 Box::pin(async move {
                     match call.await {
                         Ok(Reply::Partitions { reply: PartitionReply::Appended(reply), .. }) => {
-                            Some((reply, Some(clock.now())))
+                            Some(TargetOutcome { reply, received: Some(clock.now()) })
                         }
                         Ok(other) => unreachable!("expected the outcome of an append, got {other:?}"),
                         Err(_) => None,
@@ -452,10 +492,10 @@ impl Checks {
     /// Checks that the records are exactly one batch of magic 2.
     fn check_batch(&self, records: &[u8]) -> Result<(), (ErrorCode, String)> {
         let found = records.len();
-        let (Some(length), Some(&magic)) = (records.get(BATCH_LENGTH_AT..BATCH_OVERHEAD), records.get(MAGIC_AT)) else {
+        let Some(&magic) = records.get(MAGIC_AT) else {
             return Err((ErrorCode::InvalidRecord, format!("expected one record batch, found {found} bytes")));
         };
-        let length = i32::from_be_bytes(length.try_into().expect("four bytes"));
+        let length = i32::from_be_bytes(records[BATCH_LENGTH_AT..BATCH_OVERHEAD].try_into().expect("four bytes"));
         let end = usize::try_from(length).ok().filter(|n| *n >= BATCH_LENGTH_MIN).map(|n| n + BATCH_OVERHEAD);
         let Some(end) = end else {
             return Err((
@@ -486,55 +526,68 @@ fn is_zstd(batch: &[u8]) -> bool {
     batch.get(CODEC_AT).is_some_and(|attributes| attributes & 0x07 == 4)
 }
 
-/// Waits for all appends and builds the response.
-async fn respond(
-    (shard, listener, gaps, weight): (Rc<Shard>, ListenerId, GapCheck, Weight),
+/// What the response to a Produce request needs besides the outcomes of its appends.
+struct Responder {
+    shard: Rc<Shard>,
+    listener: ListenerId,
     request: protocol::Request,
     acks: i16,
-    mut outcomes: Vec<TopicOutcome>,
-    appends: Vec<PendingAppend>,
-    timeline: Timeline,
-) -> Result<TimedResponse, Close> {
-    // Shards work in parallel: the timeline of the slowest counts.
-    let mut slowest = timeline;
-    for (places, reply) in appends {
-        let reply = reply.await;
-        for (i, (t, p)) in places.into_iter().enumerate() {
-            let outcome = &mut outcomes[t].partitions[p];
-            match &reply {
-                Some((reply, _)) => set_outcome(outcome, &reply.results[i]),
-                None => outcome.error = ErrorCode::NotLeaderOrFollower,
+    gaps: GapCheck,
+    weight: Weight,
+}
+
+impl Responder {
+    /// Waits for all appends and builds the response.
+    async fn respond(
+        self,
+        mut outcomes: Vec<TopicOutcome>,
+        appends: Vec<PendingAppend>,
+        timeline: Timeline,
+    ) -> Result<TimedResponse, Close> {
+        // Shards work in parallel: the timeline of the slowest counts.
+        let mut slowest = timeline;
+        for PendingAppend { places, outcome } in appends {
+            let Some(TargetOutcome { reply, received }) = outcome.await else {
+                for place in places {
+                    place.outcome(&mut outcomes).error = ErrorCode::NotLeaderOrFollower;
+                }
+                continue;
+            };
+            assert_eq!(reply.results.len(), places.len(), "a result for each batch");
+            for (place, result) in places.into_iter().zip(&reply.results) {
+                set_outcome(place.outcome(&mut outcomes), result);
             }
-        }
-        if let Some((reply, received)) = reply {
             let mut of_shard = timeline;
             mark_append(&mut of_shard, &reply, received);
             if of_shard.ended() > slowest.ended() {
                 slowest = of_shard;
             }
         }
+        if errors_of(&outcomes).next().is_some() {
+            // In a box: otherwise the future of each request would have room for it.
+            Box::pin(self.gaps.make_retriable_unless_leader(&self.shard, &mut outcomes)).await;
+            errors_of(&outcomes).for_each(|code| self.shard.meters.count_error(ApiKey::Produce, code));
+        }
+        if self.acks == 0 {
+            close_if_failed(&outcomes)?;
+            return Ok(TimedResponse { frame: ResponseFrame::default(), timeline: slowest });
+        }
+        let leaders = tell_producer(&self.shard, self.listener, self.request.header.api_version, &mut outcomes);
+        let mut frame = produce::encode(&self.request, &outcomes, &leaders);
+        self.weight.record_response(&self.shard, &self.request, &mut frame);
+        Ok(TimedResponse { frame, timeline: slowest })
     }
-    let timeline = slowest;
-    if errors_of(&outcomes).next().is_some() {
-        // In a box: otherwise the future of each request would have room for it.
-        Box::pin(gaps.excuse(&shard, &mut outcomes)).await;
-        errors_of(&outcomes).for_each(|code| shard.meters.count_error(ApiKey::Produce, code));
-    }
-    if acks != 0 {
-        let leaders = tell_producer(&shard, listener, request.header.api_version, &mut outcomes);
-        let mut frame = produce::encode(&request, &outcomes, &leaders);
-        weight.settle(&shard, &request, &mut frame);
-        return Ok(TimedResponse { frame, timeline });
-    }
-    // With acks=0 there is no response: closing the connection is the only way to report an error.
-    let mut failed = outcomes.iter().flat_map(|t| t.partitions.iter().map(move |p| (t, p)));
-    match failed.find(|(_, p)| p.error.is_error()) {
-        None => Ok(TimedResponse { frame: ResponseFrame::default(), timeline }),
-        Some((topic, p)) => {
+}
+
+/// With `acks=0` there is no response: closing the connection is the only way to report an error.
+fn close_if_failed(outcomes: &[TopicOutcome]) -> Result<(), Close> {
+    for topic in outcomes {
+        if let Some(failed) = topic.partitions.iter().find(|partition| partition.error.is_error()) {
             let name = if topic.name.is_empty() { topic.id.to_string() } else { topic.name.clone() };
-            Err(Close(format!("acks=0 and {} for {name}-{}", p.error, p.index)))
+            return Err(Close(format!("acks=0 and {} for {name}-{}", failed.error, failed.index)));
         }
     }
+    Ok(())
 }
 
 fn errors_of(topics: &[TopicOutcome]) -> impl Iterator<Item = ErrorCode> {

@@ -15,7 +15,7 @@ pub(super) struct GapCheck {
 
 impl GapCheck {
     /// Replaces the errors for gaps that the producer may not have made. Only needed if an outcome is an error.
-    pub(super) async fn excuse(self, shard: &Shard, topics: &mut [TopicOutcome]) {
+    pub(super) async fn make_retriable_unless_leader(&self, shard: &Shard, topics: &mut [TopicOutcome]) {
         let Some(led_by) = self.led_by.filter(|_| gaps(topics).next().is_some()) else { return };
         if shard.controller.is_newest(&shard.runtime, led_by).await {
             return;

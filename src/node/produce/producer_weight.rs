@@ -38,7 +38,7 @@ impl Weight {
     }
 
     /// Counts the latency of a request, and writes `throttle_time_ms` into the response to a throttled one.
-    pub(super) fn settle(self, shard: &Shard, request: &Request, response: &mut ResponseFrame) {
+    pub(super) fn record_response(self, shard: &Shard, request: &Request, response: &mut ResponseFrame) {
         let (Self::Light { arrived } | Self::Heavy { arrived, .. }) = self;
         shard.move_pace.answered(arrived, || shard.runtime.now());
         match (self, &shard.objective) {

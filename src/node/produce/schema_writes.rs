@@ -1,6 +1,6 @@
 //! Logs and audits the changes that a client makes by writing to the topics of the schema registry.
 
-use super::PendingAppend;
+use super::{PendingAppend, Place};
 use crate::Shard;
 use crate::security::audit;
 use coreline_audit::schema_records::changes_of;
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 /// Copies of batches, by their place in the response.
-pub(super) type SchemaBatches = BTreeMap<(usize, usize), Vec<u8>>;
+pub(super) type SchemaBatches = BTreeMap<Place, Vec<u8>>;
 
 /// Returns appends that record their batches once the outcome is known.
 pub(super) fn record_after(
@@ -19,7 +19,7 @@ pub(super) fn record_after(
     mut batches: SchemaBatches,
     appends: Vec<PendingAppend>,
 ) -> Vec<PendingAppend> {
-    let watch = |(places, outcome): PendingAppend| -> PendingAppend {
+    let watch = |PendingAppend { places, outcome }: PendingAppend| {
         let own: Vec<_> =
             places.iter().enumerate().filter_map(|(at, place)| Some((at, batches.remove(place)?))).collect();
         let shard = Rc::clone(shard);
@@ -27,7 +27,7 @@ pub(super) fn record_after(
         let recorded = async move {
             let outcome = outcome.await;
             for (at, batch) in own {
-                let status = match outcome.as_ref().map(|(reply, _)| &reply.results[at]) {
+                let status = match outcome.as_ref().map(|outcome| &outcome.reply.results[at]) {
                     Some(Ok(_)) => Status::Done,
                     Some(Err(error)) if !may_be_appended(error.code) => continue,
                     _ => Status::Unknown,
@@ -37,7 +37,7 @@ pub(super) fn record_after(
             }
             outcome
         };
-        (places, Box::pin(recorded))
+        PendingAppend { places, outcome: Box::pin(recorded) }
     };
     appends.into_iter().map(watch).collect()
 }

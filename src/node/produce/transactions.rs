@@ -17,9 +17,9 @@ const PRODUCER_EPOCH_AT: usize = 51;
 const BASE_SEQUENCE_AT: usize = 53;
 const HEADER_LEN: usize = 61;
 /// The first version whose clients do not add partitions to transactions themselves.
-const V2: i16 = 12;
+const TRANSACTIONS_V2_SINCE: i16 = 12;
 /// The first version whose clients know `TRANSACTION_ABORTABLE`.
-const ABORTABLE: i16 = 11;
+const ABORTABLE_SINCE: i16 = 11;
 
 /// Returns the producer of a batch that is part of a transaction. Returns `None` for other batches, and if the header
 /// is cut off.
@@ -60,8 +60,7 @@ fn remove_refused(routed: &mut RoutedBatches, mut refused: Refused, outcomes: &m
     for (batch, (error, message)) in refused {
         let found = routed.by_target.get_mut(&batch.target).expect("the batch was found there");
         found.batches.remove(batch.at);
-        let (t, p) = found.places.remove(batch.at);
-        let outcome = &mut outcomes[t].partitions[p];
+        let outcome = found.places.remove(batch.at).outcome(outcomes);
         outcome.error = error;
         outcome.error_message = message;
     }
@@ -101,9 +100,9 @@ impl ProduceHandler {
     async fn find_unverified(&self, version: i16, routed: &RoutedBatches) -> (Unverified, Refused) {
         let mut batches = Vec::new();
         for (target, of_target) in routed.by_target.iter() {
-            for (at, (id, batch, _)) in of_target.batches.iter().enumerate() {
-                let producer = producer_of(batch, version >= V2);
-                batches.extend(producer.map(|producer| TxnBatch { target: *target, at, id: *id, producer }));
+            for (at, batch) in of_target.batches.iter().enumerate() {
+                let producer = producer_of(&batch.records, version >= TRANSACTIONS_V2_SINCE);
+                batches.extend(producer.map(|producer| TxnBatch { target: *target, at, id: batch.id, producer }));
             }
         }
         let items = batches.iter().map(|batch| (batch.target.shard, (batch.id, batch.producer))).collect();
@@ -134,7 +133,7 @@ impl ProduceHandler {
             match refusal(code, version) {
                 None => {
                     let found = routed.by_target.get_mut(&batch.target).expect("the batch was found there");
-                    found.batches[batch.at].2 = Some(guard);
+                    found.batches[batch.at].guard = Some(guard);
                 }
                 Some(refusal) => refused.push((batch, refusal)),
             }
@@ -154,11 +153,14 @@ impl ProduceHandler {
         let producer = |batch: &TxnBatch| (batch.producer.producer_id, batch.producer.producer_epoch);
         let (first, _) = unverified.first()?;
         let all_here = routed.by_target.keys().all(|target| target.shard == self.shard.id);
-        if version < V2 || !all_here || unverified.iter().any(|(batch, _)| producer(batch) != producer(first)) {
+        if version < TRANSACTIONS_V2_SINCE
+            || !all_here
+            || unverified.iter().any(|(batch, _)| producer(batch) != producer(first))
+        {
             return None;
         }
         let mut batches = routed.by_target.values().flat_map(|of_target| &of_target.batches);
-        if !batches.all(|(id, batch, _)| self.shard.store.log(*id).takes_at_once(batch)) {
+        if !batches.all(|batch| self.shard.store.log(batch.id).takes_at_once(&batch.records)) {
             return None;
         }
         let partitions = VerifyPartitions {
@@ -181,10 +183,10 @@ impl ProduceHandler {
     ) -> Result<Vec<PendingAppend>, (ErrorCode, RoutedBatches)> {
         for (batch, guard) in unverified {
             let found = routed.by_target.get_mut(&batch.target).expect("the batch was found there");
-            found.batches[batch.at].2 = Some(*guard);
+            found.batches[batch.at].guard = Some(*guard);
         }
         let batches = routed.by_target.values().flat_map(|of_target| &of_target.batches);
-        let bytes = batches.map(|(_, batch, _)| batch.len()).sum();
+        let bytes = batches.map(|batch| batch.records.len()).sum();
         let shard = Rc::clone(&self.shard);
         let now_ms = self.shard.runtime.wall_ms();
         let places: Vec<_> = routed.by_target.values().flat_map(|of_target| of_target.places.iter().copied()).collect();
@@ -196,12 +198,12 @@ impl ProduceHandler {
             let append_to = |(target, TargetBatches { places, batches }): (Target, TargetBatches)| -> PendingAppend {
                 let request = rule.request(target, now_ms, batches);
                 let appending = append(&shard, request, shard.runtime.now(), routed.until_committed(target));
-                (places, Box::pin(async move { Some((appending.await, None)) }))
+                PendingAppend::local(places, appending)
             };
             Ok(by_target.into_iter().map(append_to).collect())
         };
         // `None` means that the node stops and nothing was appended.
-        let nothing_appended = || Ok(vec![(places, Box::pin(std::future::ready(None)) as _)]);
+        let nothing_appended = || Ok(vec![PendingAppend { places, outcome: Box::pin(std::future::ready(None)) }]);
         addition.add_and_append(&self.transactions, bytes, append_all).await.unwrap_or_else(nothing_appended)
     }
 
@@ -223,7 +225,7 @@ impl ProduceHandler {
                 producer_id,
                 producer_epoch,
                 partitions: same.iter().map(|(batch, _)| batch.id).collect(),
-                verify_only: version < V2,
+                verify_only: version < TRANSACTIONS_V2_SINCE,
             };
             codes.extend(add_or_verify(&self.transactions, partitions).await);
         }
@@ -235,11 +237,11 @@ impl ProduceHandler {
 fn refusal(code: ErrorCode, version: i16) -> Option<Refusal> {
     let for_client = match code {
         ErrorCode::None => return None,
-        ErrorCode::TransactionAbortable if version < ABORTABLE => ErrorCode::InvalidTxnState,
+        ErrorCode::TransactionAbortable if version < ABORTABLE_SINCE => ErrorCode::InvalidTxnState,
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
         // The previous transaction is not complete yet. Older clients do not retry after this error, so they get
         // another one, after which they retry.
-        ErrorCode::ConcurrentTransactions if version >= V2 => code,
+        ErrorCode::ConcurrentTransactions if version >= TRANSACTIONS_V2_SINCE => code,
         ErrorCode::ConcurrentTransactions
         | ErrorCode::CoordinatorLoadInProgress
         | ErrorCode::CoordinatorNotAvailable

@@ -9,8 +9,8 @@ mod telemetry;
 pub use coordinators::{CoordinatorMessage, CoordinatorReply, GroupMessage, TransactionMessage};
 pub use feature::{FeatureMessage, ShardCall};
 pub use partitions::{
-    AppendReply, AppendRequest, EpochEndLookup, OffsetLookup, PartitionRead, PartitionReply, PartitionRequest,
-    ShardRead,
+    AppendReply, AppendRequest, EpochEndLookup, OffsetLookup, PartitionBatch, PartitionRead, PartitionReply,
+    PartitionRequest, ShardRead, WatchedPartition,
 };
 pub use telemetry::{TelemetryCall, TelemetryReply};
 
@@ -21,7 +21,7 @@ use coreline_cluster::controller::core_balancing::LoadSummary;
 use coreline_cluster::controller::node_messages::{QuorumAnswer, QuorumCall};
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome};
 use coreline_cluster::stalls::self_check::{CoreSample, Symptom};
-use coreline_formats::ids::{BrokerId, Offset, PartitionId};
+use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::protocol::describe_connections::DescribeConnectionsResponse;
 use coreline_formats::protocol::self_test::{Measurement, Step};
 use coreline_io::Monotonic;
@@ -30,7 +30,7 @@ use coreline_security::Principal;
 use coreline_security::time_quota::TimeQuota;
 use coreline_shards::activity::Activity;
 use coreline_shards::{HandOff, MeshProtocol, ShardId};
-use coreline_store::{Handed, Isolation};
+use coreline_store::Handed;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -227,7 +227,7 @@ pub enum Event {
         /// The sender's id for the watch.
         id: u64,
         /// Partitions of the receiver, with the end offset that the fetch has seen.
-        partitions: Vec<(PartitionId, Offset, Isolation)>,
+        partitions: Vec<WatchedPartition>,
     },
     /// The fetch has ended.
     Unwatch {

@@ -11,6 +11,17 @@ use coreline_store::{
 };
 use std::time::Duration;
 
+/// A record batch and its partition.
+#[derive(Debug)]
+pub struct PartitionBatch {
+    /// The partition.
+    pub id: PartitionId,
+    /// Exactly one batch.
+    pub records: BytesMut,
+    /// Present for the first batch of a transaction.
+    pub guard: Option<VerificationGuard>,
+}
+
 /// Record batches for partitions of one shard.
 #[derive(Debug)]
 pub struct AppendRequest {
@@ -18,8 +29,8 @@ pub struct AppendRequest {
     pub acks: Acks,
     /// The wall clock of the shard that received the Produce request.
     pub now_ms: i64,
-    /// One batch per entry, in log order. The first batch of a transaction has a guard.
-    pub batches: Vec<(PartitionId, BytesMut, Option<VerificationGuard>)>,
+    /// In log order.
+    pub batches: Vec<PartitionBatch>,
     /// How long the answer may wait for other replicas. `None` if it need not: no timer runs then.
     pub within: Option<Duration>,
     /// The batches come from a light client, and go before those of others.
@@ -33,6 +44,17 @@ pub struct PartitionRead {
     pub id: PartitionId,
     /// Its `max_bytes` is the limit of this partition; the limit of the whole request is in [`PartitionRequest::Read`].
     pub request: ReadRequest,
+}
+
+/// A partition in which a fetch waits for records.
+#[derive(Clone, Copy, Debug)]
+pub struct WatchedPartition {
+    /// The partition.
+    pub id: PartitionId,
+    /// The end offset that the fetch has seen, for its isolation level.
+    pub seen_end: Offset,
+    /// The isolation level of the fetch.
+    pub isolation: Isolation,
 }
 
 /// ListOffsets for one partition.
