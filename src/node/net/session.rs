@@ -74,28 +74,22 @@ impl Session {
     /// Creates the session of a connection that was just accepted.
     pub fn new(peer: SocketAddr, identity: Identity, listener: ListenerId, core: Option<ShardId>) -> Self {
         let host = Arc::from(format!("/{}", peer.ip()));
-        let software = None;
-        let login = None;
-        let home = None;
-        let fetch_sessions = Vec::new();
-        let touched = Touched::default();
-        let gives_way = false;
         Self {
             peer,
             host,
             identity,
-            login,
+            login: None,
             listener,
             core,
-            software,
+            software: None,
             client_id: None,
             opened: None,
-            home,
-            gives_way,
+            home: None,
+            gives_way: false,
             is_of_node: false,
-            fetch_sessions,
+            fetch_sessions: Vec::new(),
             share_sessions: Vec::new(),
-            touched,
+            touched: Touched::default(),
             load: LoadMeter::default(),
             heavy_use: HeavyUse::default(),
             throttled_for: None,

@@ -105,10 +105,7 @@ pub(super) struct MarkerWriter {
 
 impl MarkerWriter {
     pub(super) fn new(transactions: Weak<Transactions>) -> Self {
-        let queues = RefCell::default();
-        let newest = RefCell::default();
-        let last_number = Cell::new(0);
-        Self { transactions, queues, newest, last_number }
+        Self { transactions, queues: RefCell::default(), newest: RefCell::default(), last_number: Cell::new(0) }
     }
 
     /// Writes the markers of an order, and tries again until that succeeds or the node stops.

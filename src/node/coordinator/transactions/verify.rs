@@ -33,7 +33,7 @@ pub struct VerifyPartitions {
 /// coordinator has committed that the partition is in the transaction, or that verification is switched off.
 pub async fn add_or_verify(transactions: &Rc<Transactions>, asked: VerifyPartitions) -> Vec<ErrorCode> {
     let shard = transactions.shard();
-    let image = transactions.shard().image();
+    let image = shard.image();
     let dynamic = dynamic_values(&image, shard.node_id());
     if asked.verify_only && !shard.config.flag(dynamic, "transaction.partition.verification.enable") {
         return vec![ErrorCode::None; asked.partitions.len()];
@@ -70,7 +70,7 @@ pub async fn add_or_verify(transactions: &Rc<Transactions>, asked: VerifyPartiti
 /// Returns `None` if this broker does.
 fn coordinator_elsewhere(transactions: &Transactions, id: &str) -> Option<Result<BrokerId, ErrorCode>> {
     let shard = transactions.shard();
-    let image = transactions.shard().image();
+    let image = shard.image();
     let (topic, index) = Transactions::holder(&image, id)?;
     let partition = topic.partition(index)?;
     if partition.leader == shard.node_id() {
@@ -106,7 +106,7 @@ impl AddPartitionsOnAppend {
     /// coordinator's partition are on this shard and have no other replicas.
     pub(crate) fn new(transactions: &Transactions, asked: &VerifyPartitions) -> Option<Self> {
         let shard = transactions.shard();
-        let image = transactions.shard().image();
+        let image = shard.image();
         if asked.verify_only {
             return None;
         }
