@@ -8,6 +8,7 @@ use coreline_config::tiering::{
     ACCESS_KEY, AMBIENT, CREDENTIALS_FILE, ENDPOINT, KMS_KEY, PATH_STYLE, REGION, SECRET_KEY, SESSION_TOKEN,
 };
 use coreline_config::{BrokerConfig, parse_properties};
+use coreline_formats::text::decode;
 use object_store::aws::{AmazonS3Builder, AwsCredential};
 use object_store::path::Path;
 use object_store::{CredentialProvider, Error, ObjectStoreExt, PutMode, PutPayload, PutResult, UpdateVersion};
@@ -56,10 +57,10 @@ fn virtual_host(endpoint: &str, bucket: &str) -> Result<String, String> {
 
 /// Reads the default profile. The lines of a profile are properties.
 fn read_credentials(path: &str) -> Result<Arc<AwsCredential>, String> {
-    let text =
-        std::fs::read_to_string(path).map_err(|error| format!("{CREDENTIALS_FILE}: cannot read {path}: {error}"))?;
-    let lines =
-        text.trim_start_matches('\u{feff}').lines().map(str::trim).skip_while(|line| *line != "[default]").skip(1);
+    let unreadable = |why: String| format!("{CREDENTIALS_FILE}: cannot read {path}: {why}");
+    let bytes = std::fs::read(path).map_err(|error| unreadable(error.to_string()))?;
+    let text = decode(&bytes).map_err(|error| unreadable(error.to_string()))?;
+    let lines = text.lines().map(str::trim).skip_while(|line| *line != "[default]").skip(1);
     let lines: Vec<&str> = lines.take_while(|line| !line.starts_with('[')).collect();
     let profile = parse_properties(&lines.join("\n")).unwrap_or_default();
     let value = |key: &str| {

@@ -2,9 +2,10 @@
 
 use super::client_security::ConfigArgs;
 use super::kafka::client_config::options_of_file;
-use super::{terminal, text_input};
+use super::terminal;
 pub use coreline_bench::load::suite::parse_workload;
 use coreline_bench::load::suite::{Spec, Suite, Target, WORKLOAD_BYTES_MAX, standard_workloads, suite_page};
+use coreline_formats::text::decode;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -134,7 +135,8 @@ fn read_workload(path: &Path) -> Result<Spec, String> {
     // Enough to find out that it is too large, also in UTF-16.
     let file = std::fs::File::open(path).map(|file| file.take(4 * WORKLOAD_BYTES_MAX as u64));
     file.and_then(|mut file| file.read_to_end(&mut bytes)).map_err(|error| error.to_string())?;
-    parse_workload(&text_input::decode(&bytes), &path.file_stem().unwrap_or_default().to_string_lossy())
+    let text = decode(&bytes).map_err(|error| error.to_string())?;
+    parse_workload(&text, &path.file_stem().unwrap_or_default().to_string_lossy())
 }
 
 fn targets(args: &SuiteArgs) -> Result<Vec<Target>, String> {

@@ -13,9 +13,9 @@ use clap::ValueEnum;
 use coreline_client::in_words::{counted, not_hosted};
 use coreline_client::now_ms;
 use coreline_client::record_sender::{BUFFER_BYTES, SendOptions, Sender};
-use coreline_config::utf8_or_latin1;
 use coreline_connection::{Client, Compression, NewRecord};
 use coreline_formats::protocol::topic_name;
+use coreline_formats::text::decode;
 use serde_json::json;
 use std::time::Duration;
 
@@ -199,7 +199,10 @@ fn parse(args: &ProduceArgs, line: &[u8]) -> Result<Option<Parsed>, String> {
     let is_blank = line.trim_ascii().is_empty();
     let (key, value) = match (args.format, &args.key_separator) {
         (InputFormat::Json, _) if is_blank => return Ok(None),
-        (InputFormat::Json, _) => return parse_line(&utf8_or_latin1(line)).map(Some),
+        (InputFormat::Json, _) => {
+            let text = decode(line).map_err(|error| error.flaw.to_string())?;
+            return parse_line(&text).map(Some);
+        }
         (InputFormat::Text, None) => (None, line),
         (InputFormat::Text, Some(separator)) => match split_once(line, separator.as_bytes()) {
             Some((key, value)) => (Some(Bytes::copy_from_slice(key)), value),
@@ -256,8 +259,10 @@ mod tests {
     }
 
     #[test]
-    fn text_in_latin1_is_read() {
-        let (_, record) = parsed("--format json", b"{\"value\":\"\xe4\"}").expect("valid").expect("a record");
-        assert_eq!(record.value.as_deref(), Some("ä".as_bytes()));
+    fn only_json_must_be_text() {
+        let line = b"{\"value\":\"\xe4\"}";
+        assert_eq!(parsed("--format json", line), Err("the text is not valid UTF-8: save it as UTF-8".to_owned()));
+        let (_, record) = parsed("", line).expect("valid").expect("a record");
+        assert_eq!(record.value.as_deref(), Some(&line[..]));
     }
 }

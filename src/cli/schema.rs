@@ -4,12 +4,13 @@
 use super::CommonArgs;
 use super::table::{lines, tabbed};
 use super::terminal::with_clock;
-use super::text_input::{decode, with_line_feeds};
+use super::text_input::with_line_feeds;
 use crate::dry_run::DryRun;
 use coreline_client::ClusterAccess;
 use coreline_client::in_words::{not_found, printable};
 use coreline_connection::ConnectOptions;
 use coreline_formats::log::schema_ids::KnownSchemas;
+use coreline_formats::text::decode;
 use coreline_registry::rest::{RestMethod, RestRequest};
 use coreline_registry::{Compatibility, Reference, SchemaType};
 use coreline_web::registry::SharedRegistry;
@@ -136,7 +137,7 @@ impl NewSchema {
     }
 }
 
-/// Reads a schema, in whatever encoding an editor has saved it.
+/// Reads a schema as an editor has saved it.
 fn read(file: &Path) -> std::io::Result<String> {
     let mut bytes = Vec::new();
     if file == Path::new("-") {
@@ -144,7 +145,8 @@ fn read(file: &Path) -> std::io::Result<String> {
     } else {
         bytes = std::fs::read(file)?;
     }
-    Ok(with_line_feeds(decode(&bytes).into_owned()))
+    let text = decode(&bytes).map_err(std::io::Error::other)?;
+    Ok(with_line_feeds(text.into_owned()))
 }
 
 /// A registry that lives as long as the command.
@@ -369,10 +371,12 @@ mod tests {
         let path = file.path().to_owned();
         let schema = NewSchema { subject: "a".to_owned(), file: path, kind: None, references: Vec::new() };
         let utf16: Vec<u8> = "\u{feff}\"ä\"".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for bytes in [&b"\"\xc3\xa4\""[..], b"\xef\xbb\xbf\"\xc3\xa4\"", b"\"\xe4\"", &utf16[..]] {
+        for bytes in [&b"\"\xc3\xa4\""[..], b"\xef\xbb\xbf\"\xc3\xa4\"", &utf16[..]] {
             std::fs::write(file.path(), bytes).expect("written");
             assert_eq!(schema.body().expect("a text")["schema"], "\"ä\"", "{bytes:?}");
         }
+        std::fs::write(file.path(), b"\"\xe4\"").expect("written");
+        assert!(schema.body().is_err_and(|why| why.contains("line 1: the text is not valid UTF-8")));
     }
 
     #[test]

@@ -1,59 +1,27 @@
-//! Text as people save it: with or without a byte order mark, in UTF-8, UTF-16 or Latin-1, with LF, CRLF or CR as line
-//! ending.
+//! Reads text files, and the lines of standard input, with LF, CRLF or CR as line ending.
 
-use coreline_config::utf8_or_latin1;
-use std::borrow::Cow;
+use coreline_formats::text::{byte_order_mark, decode};
 use std::io::{self, BufRead, ErrorKind, Read};
 use std::path::Path;
 
-const UTF8_MARK: &[u8] = &[0xef, 0xbb, 0xbf];
-const UTF16_LE_MARK: &[u8] = &[0xff, 0xfe];
-const UTF16_BE_MARK: &[u8] = &[0xfe, 0xff];
+/// The length of the longest byte order mark, which is that of UTF-8.
+const MARK_BYTES_MAX: usize = 3;
 
-/// How the bytes of a text are encoded, as its byte order mark says.
+/// How the bytes of an input are encoded, as its byte order mark says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Encoding {
-    /// No mark, or that of UTF-8: the bytes are taken as they are.
+    /// No mark, or that of UTF-8: the bytes are taken as they are, because records need not be text.
     Bytes,
-    Utf16Le,
-    Utf16Be,
-}
-
-/// Returns the encoding of a text and the length of its mark.
-fn encoding(text: &[u8]) -> (Encoding, usize) {
-    if text.starts_with(UTF8_MARK) {
-        (Encoding::Bytes, UTF8_MARK.len())
-    } else if text.starts_with(UTF16_LE_MARK) {
-        (Encoding::Utf16Le, UTF16_LE_MARK.len())
-    } else if text.starts_with(UTF16_BE_MARK) {
-        (Encoding::Utf16Be, UTF16_BE_MARK.len())
-    } else {
-        (Encoding::Bytes, 0)
-    }
-}
-
-fn decode_utf16(bytes: &[u8], encoding: Encoding) -> String {
-    let unit = |pair: &[u8; 2]| match encoding {
-        Encoding::Utf16Be => u16::from_be_bytes(*pair),
-        _ => u16::from_le_bytes(*pair),
-    };
-    let decoded = char::decode_utf16(bytes.as_chunks().0.iter().map(unit));
-    decoded.map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
-}
-
-/// Returns the text of a whole file.
-pub(super) fn decode(bytes: &[u8]) -> Cow<'_, str> {
-    let (encoding, mark) = encoding(bytes);
-    match encoding {
-        Encoding::Bytes => utf8_or_latin1(&bytes[mark..]),
-        _ => decode_utf16(&bytes[mark..], encoding).into(),
-    }
+    Utf16 {
+        mark: [u8; 2],
+    },
 }
 
 /// Reads a text file. The error message names it.
 pub(super) fn read_file(path: &Path) -> Result<String, String> {
     let bytes = std::fs::read(path).map_err(|e| format!("{}: {e}", path.display()))?;
-    Ok(decode(&bytes).into_owned())
+    let text = decode(&bytes).map_err(|e| format!("{}: {e}", path.display()))?;
+    Ok(text.into_owned())
 }
 
 /// Returns a text whose lines end with LF or CRLF. CR counts as in [`LoneCr::EndsLineWithoutLf`].
@@ -137,8 +105,8 @@ impl<R: BufRead> Lines<R> {
             Some(encoding) => (Vec::new(), encoding),
             None => self.begin()?,
         };
-        if encoding != Encoding::Bytes {
-            return self.read_utf16(chunk, encoding);
+        if let Encoding::Utf16 { mark } = encoding {
+            return self.read_utf16(chunk, mark);
         }
         if !chunk.ends_with(b"\n") {
             self.input.by_ref().take(self.bytes_max).read_until(b'\n', &mut chunk)?;
@@ -150,7 +118,7 @@ impl<R: BufRead> Lines<R> {
     fn begin(&mut self) -> io::Result<(Vec<u8>, Encoding)> {
         let mut first = Vec::new();
         // One byte at a time, because a person may type: a line end decides, too.
-        while first.len() < UTF8_MARK.len() && first.last() != Some(&b'\n') {
+        while first.len() < MARK_BYTES_MAX && first.last() != Some(&b'\n') {
             let mut byte = [0];
             match self.input.read(&mut byte) {
                 Ok(0) => break,
@@ -159,14 +127,15 @@ impl<R: BufRead> Lines<R> {
                 Err(e) => return Err(e),
             }
         }
-        let (encoding, mark) = encoding(&first);
+        let mark = byte_order_mark(&first);
+        let encoding = <[u8; 2]>::try_from(mark).map_or(Encoding::Bytes, |mark| Encoding::Utf16 { mark });
         self.encoding = Some(encoding);
-        Ok((first.split_off(mark), encoding))
+        Ok((first[mark.len()..].to_vec(), encoding))
     }
 
     /// Reads a chunk of UTF-16. `bytes` has those of its first half unit that were read already.
-    fn read_utf16(&mut self, mut bytes: Vec<u8>, encoding: Encoding) -> io::Result<Vec<u8>> {
-        let end = if encoding == Encoding::Utf16Be { [0, b'\n'] } else { [b'\n', 0] };
+    fn read_utf16(&mut self, mut bytes: Vec<u8>, mark: [u8; 2]) -> io::Result<Vec<u8>> {
+        let end = if u16::from_be_bytes(mark) == 0xfeff { [0, b'\n'] } else { [b'\n', 0] };
         while (bytes.len() as u64) < self.bytes_max {
             let had = bytes.len();
             self.input.by_ref().take(2 - had as u64 % 2).read_to_end(&mut bytes)?;
@@ -174,7 +143,9 @@ impl<R: BufRead> Lines<R> {
                 break;
             }
         }
-        Ok(decode_utf16(&bytes, encoding).into_bytes())
+        let marked = [mark.as_slice(), bytes.as_slice()].concat();
+        let text = decode(&marked).map_err(|error| io::Error::new(ErrorKind::InvalidData, error.flaw))?;
+        Ok(text.into_owned().into_bytes())
     }
 }
 
@@ -239,21 +210,17 @@ mod tests {
             found.push(line);
         }
         assert_eq!(found.concat(), b"abcdefghij");
-        assert!(found.iter().all(|line| line.len() <= 4 + UTF8_MARK.len()), "{found:?}");
+        assert!(found.iter().all(|line| line.len() <= 4 + MARK_BYTES_MAX), "{found:?}");
     }
 
     #[test]
-    fn files_are_decoded() {
-        let encodings: [&[u8]; 5] = [
-            b"a=\xc3\xa4\n",
-            b"\xef\xbb\xbfa=\xc3\xa4\n",
-            b"a=\xe4\n",
-            b"\xff\xfea\0=\0\xe4\0\n\0",
-            b"\xfe\xff\0a\0=\0\xe4\0\n",
-        ];
-        for bytes in encodings {
-            assert_eq!(decode(bytes), "a=ä\n", "{bytes:?}");
-        }
+    fn bytes_need_not_be_text_unless_they_claim_to_be_utf16() {
+        let mut binary = Lines::new(&b"\xe4\0\xff\n"[..], 99, LoneCr::EndsLine);
+        assert_eq!(binary.next().expect("memory can be read"), Some(b"\xe4\0\xff".to_vec()));
+        let mut cut_off = Lines::new(&b"\xff\xfea\0\n\0\x3d\xd8"[..], 99, LoneCr::EndsLine);
+        assert_eq!(cut_off.next().expect("a valid line"), Some(b"a".to_vec()));
+        let error = cut_off.next().expect_err("half of a surrogate pair");
+        assert_eq!(error.to_string(), "the text is not valid UTF-16LE: save it as UTF-8");
     }
 
     proptest! {
@@ -266,7 +233,7 @@ mod tests {
                 prop_assert_eq!(&lines(other.as_bytes()), &plain);
                 prop_assert_eq!(&lines(&utf16(&other, u16::to_le_bytes)), &plain);
             }
-            let marked = [UTF8_MARK, text.as_bytes()].concat();
+            let marked = ["\u{feff}".as_bytes(), text.as_bytes()].concat();
             prop_assert_eq!(&lines(&marked), &plain);
             prop_assert_eq!(&lines(&utf16(&text, u16::to_le_bytes)), &plain);
             prop_assert_eq!(&lines(&utf16(&text, u16::to_be_bytes)), &plain);
@@ -275,8 +242,10 @@ mod tests {
         #[test]
         fn any_bytes_are_read(input in prop::collection::vec(any::<u8>(), 0..40)) {
             let mut lines = Lines::new(&input[..], 16, LoneCr::EndsLine);
-            while lines.next().expect("memory can be read").is_some() {}
-            decode(&input);
+            while let Some(line) = lines.next().transpose() {
+                prop_assert!(line.is_ok() || byte_order_mark(&input).len() == 2);
+            }
+            let _ = decode(&input);
         }
     }
 }

@@ -2,7 +2,7 @@
 //! also closes the connections of any user.
 
 use super::table::{joined, table};
-use super::{CommonArgs, terminal, text_input};
+use super::{CommonArgs, terminal};
 use crate::dry_run::DryRun;
 use crate::kafka::client_config::options_of_file;
 use coreline_client::check_code;
@@ -12,6 +12,7 @@ use coreline_client::quorum::Quorum;
 use coreline_client::users::{self, Credentials, PASSWORD_BYTES_MAX, chosen, credentials, delete_credentials, users};
 use coreline_connection::{Client, ConnectOptions};
 use coreline_formats::protocol::close_connections::{self, CloseConnectionsRequest};
+use coreline_formats::text::decode;
 use coreline_security::Secret;
 use coreline_security::protocol::ScramHash;
 use coreline_security::scram::ITERATIONS;
@@ -245,15 +246,15 @@ fn read_password(args: &PasswordArgs) -> Result<Secret, String> {
 }
 
 fn password_in(bytes: &[u8]) -> Result<Secret, String> {
-    let text = text_input::decode(bytes);
     if bytes.len() > PASSWORD_BYTES_MAX {
         return Err(format!("expected a password of at most {PASSWORD_BYTES_MAX} bytes"));
     }
+    let text = decode(bytes).map_err(|error| error.to_string())?;
     match text.split(['\r', '\n']).filter(|line| !line.trim().is_empty()).collect::<Vec<_>>()[..] {
         [] => Err("expected a password, but found nothing".to_owned()),
         // Nobody sees such a space in an editor, and the user could then not authenticate.
         [line] if line != line.trim() => Err("the password begins or ends with white space: remove it".to_owned()),
-        [line] if !line.contains('\0') => Ok(Secret::new(line)),
+        [line] => Ok(Secret::new(line)),
         _ => Err("expected one line of text with the password".to_owned()),
     }
 }
@@ -288,7 +289,7 @@ mod tests {
         ] {
             assert!(password_in(saved).is_ok_and(|password| password.is("pä ss".as_bytes())), "{saved:?}");
         }
-        for wrong in ["", "\n", "hunter2\nhunter3\n", "hunter2 \n", &"hunter2".repeat(1000)] {
+        for wrong in ["", "\n", "hunter2\nhunter3\n", "hunter2 \n", "hunter2\0", &"hunter2".repeat(1000)] {
             assert!(password_in(wrong.as_bytes()).is_err_and(|why| !why.contains("hunter")), "{wrong:?}");
         }
     }

@@ -54,7 +54,6 @@ mod shell_syntax_mistakes;
 mod startup_warnings;
 #[cfg(test)]
 mod tests;
-mod text_encoding;
 pub mod tiering;
 mod topic;
 mod topic_keys;
@@ -92,7 +91,6 @@ pub use reference_document::reference_markdown;
 pub use reload::Reloaded;
 pub use replication_throttles::{ReplicationRates, ThrottledReplicas, resolve_replication_rates};
 pub use shell_syntax_mistakes::Mistyped;
-pub use text_encoding::utf8_or_latin1;
 pub use topic::{InEffect, in_effect, resolve_topic, validate_effective, validate_topic};
 pub use topic_keys::TOPIC_KEYS;
 pub use unknown_key_checks::{Unused, is_password, is_value_used, unused_settings};

@@ -1,6 +1,6 @@
 //! Parses `server.properties`, which has the text format of Java's `Properties`.
 
-use super::text_encoding::decode_text;
+use coreline_formats::text::Unchecked;
 use std::collections::BTreeMap;
 
 /// An invalid line.
@@ -24,12 +24,20 @@ pub struct Property {
     pub value: String,
 }
 
-/// Returns keys and values of a file in any encoding that [`decode_text`] knows.
+/// Returns keys and values of a file in UTF-8, or in UTF-16 with a byte order mark. Comments may have any bytes: Kafka's files
+/// often have them in ISO-8859-1.
 ///
 /// # Errors
-/// As [`parse_properties`], and text that cannot be decoded.
+/// As [`parse_properties`], and a key or value that cannot be decoded.
 pub fn read_properties(bytes: &[u8]) -> Result<Vec<Property>, PropertiesError> {
-    parse_properties(&decode_text(bytes)?)
+    let file = Unchecked::decode(bytes);
+    let found = parse_properties(&file.text)?;
+    for Property { line, key, value } in &found {
+        if let Some(flaw) = file.flaw_in(key).or_else(|| file.flaw_in(value)) {
+            return Err(PropertiesError { line: *line, what: flaw.to_string() });
+        }
+    }
+    Ok(found)
 }
 
 /// Returns keys and values in the order of the file. If a key is there more than once, only its last value counts, as in
@@ -194,7 +202,7 @@ mod tests {
             ("blanks at the end belong to the value", b"a=1 \n", &[("a", "1 ")]),
             ("a byte order mark", b"\xef\xbb\xbfa=1", &[("a", "1")]),
             ("UTF-8", "# für\na=ä".as_bytes(), &[("a", "ä")]),
-            ("Latin-1", b"# f\xfcr\na=\xe4", &[("a", "ä")]),
+            ("a comment in Latin-1", b"# f\xfcr\na=\\u00e4", &[("a", "ä")]),
             ("UTF-16, big endian", &big, &[("a", "ä"), ("b", "2")]),
             ("UTF-16, little endian", &little, &[("a", "ä"), ("b", "2")]),
             ("an empty file", b"", &[]),
@@ -213,7 +221,12 @@ mod tests {
             (b"a=1,\\\n2\nb=\\u00zz", "line 3: \\u00zz: expected four hexadecimal digits"),
             (b"a=\\u+041", "line 1: \\u+041: expected four hexadecimal digits"),
             (b"a=\\ud83d.", "line 1: \\ud83d is half of a surrogate pair: expected the other half after it"),
-            (b"\xff\xfea\0=\0\n\0\x3d\xd8", "line 2: the UTF-16 text is malformed: expected the other half of \\ud83d"),
+            (b"\xff\xfea\0=\0\n\0\x3d\xd8", "line 2: the text is not valid UTF-16LE: save it as UTF-8"),
+            (b"# f\xfcr\na=\xe4", "line 2: the text is not valid UTF-8: save it as UTF-8"),
+            (
+                b"a\0=\0",
+                "line 1: the text has a NUL character, as UTF-16 without a byte order mark does: save it as UTF-8",
+            ),
         ];
         for (bytes, expected) in table {
             assert_eq!(read_properties(bytes).expect_err("invalid").to_string(), *expected);

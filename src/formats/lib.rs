@@ -10,3 +10,4 @@ pub mod log;
 pub mod pattern;
 pub mod protocol;
 pub mod sealed;
+pub mod text;

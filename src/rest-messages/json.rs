@@ -5,6 +5,7 @@
 //! `serde_json::Value` of the process parse nested documents, outside its recursion limit.
 
 use crate::error::{ApiError, code, quoted};
+use coreline_formats::text::without_utf8_mark;
 use std::borrow::Cow;
 
 /// The deepest nesting of arrays and objects in a key or value.
@@ -69,7 +70,7 @@ impl<'a> Cursor<'a> {
         let text = str::from_utf8(bytes).map_err(|error| {
             ApiError::new(code::BAD_REQUEST, format!("invalid JSON at byte {}: expected UTF-8", error.valid_up_to()))
         })?;
-        Ok(Self { text, at: if text.starts_with('\u{feff}') { 3 } else { 0 } })
+        Ok(Self { text, at: bytes.len() - without_utf8_mark(bytes).len() })
     }
 
     fn byte(&self) -> Option<u8> {

@@ -63,8 +63,9 @@ const EDGES_WITHOUT_IO: &[(&str, Edges)] = &[
             ("cow_map", &[]),
             ("pattern", &[]),
             ("sealed", &[]),
+            ("text", &[]),
             ("protocol", &["ids", "error_code"]),
-            ("log", &["ids", "error_code", "cow_map"]),
+            ("log", &["ids", "error_code", "cow_map", "text"]),
         ],
     ),
     (

@@ -14,7 +14,7 @@ use crate::dry_run::DryRun;
 use crate::refusal::refusal;
 use crate::table::lines;
 use crate::terminal::{self, note};
-use crate::{CommonArgs, print_error, text_input, units};
+use crate::{CommonArgs, print_error, units};
 use checks::Findings;
 use cluster::{Cluster, Sections};
 use coreline_client::in_words::{counted, printable};
@@ -25,6 +25,7 @@ use coreline_desired_state::plan::{Plan, plan};
 use coreline_desired_state::read::{Units, read};
 use coreline_desired_state::state::{File, Problem};
 use coreline_desired_state::summary::{Change, changes};
+use coreline_formats::text::decode;
 use coreline_security::Principal;
 use serde_json::{Value, json};
 use std::io::Read;
@@ -80,7 +81,9 @@ fn parse_principal(text: &str) -> Result<Principal, String> {
 /// If a valid file changes its meaning when it is written and read again.
 #[doc(hidden)]
 pub fn fuzz_desired_state(data: &[u8]) {
-    coreline_desired_state::fuzz(&text_input::decode(data), UNITS);
+    if let Ok(text) = decode(data) {
+        coreline_desired_state::fuzz(&text, UNITS);
+    }
 }
 
 /// Runs the command, which prints its output itself.
@@ -142,7 +145,8 @@ fn read_text(path: &Path) -> Result<String, String> {
     if bytes.len() > BYTES_MAX {
         return Err(format!("{}: expected at most {} MiB: split the file by prefix", path.display(), BYTES_MAX >> 20));
     }
-    Ok(text_input::decode(&bytes).into_owned())
+    let text = decode(&bytes).map_err(|cause| format!("{}: {cause}", path.display()))?;
+    Ok(text.into_owned())
 }
 
 fn compare(args: &ApplyArgs, file: &File, cluster: &mut Cluster) -> Result<(Plan, Findings), String> {

@@ -10,6 +10,8 @@
 //! A properties file has it in a comment, which Kafka and earlier releases ignore. That is the first line, so that a truncated file
 //! keeps it, and it covers the values instead of the bytes, so that an editor may change line ends and comments.
 
+use crate::text::without_utf8_mark;
+
 const LABEL: &str = "crc32c=";
 
 /// Appends the checksum to some whole lines.
@@ -50,8 +52,8 @@ pub fn comment_for(values: &str) -> String {
 
 /// Returns the checksum in the comment of a properties file; `None` if it has no such comment.
 pub fn checksum_in_comment(file: &[u8]) -> Option<String> {
-    let text = String::from_utf8_lossy(file);
-    let mut lines = text.trim_start_matches('\u{feff}').split(['\r', '\n']);
+    let text = String::from_utf8_lossy(without_utf8_mark(file));
+    let mut lines = text.split(['\r', '\n']);
     lines.find_map(|line| Some(line.strip_prefix('#')?.strip_prefix(LABEL)?.trim().to_owned()))
 }
 

@@ -1,6 +1,7 @@
 //! Access tokens for logins of this process by OAUTHBEARER.
 
 use super::provider_request::ProviderRequest;
+use coreline_formats::text::decode;
 use coreline_security::Secret;
 use coreline_security::oauth::token_request::{IssuedToken, read_answer};
 use coreline_security::settings::{Address, ClientLogin, TokenEndpoint, TokenSource};
@@ -106,9 +107,9 @@ fn request(endpoint: &TokenEndpoint) -> Result<IssuedToken, String> {
 /// Reads a token that somebody else keeps in a file.
 fn read_token(path: &Path) -> Result<Secret, String> {
     let wrong = |why: &str| about(&Address::File(path.to_owned()), why);
-    let text = std::fs::read_to_string(path).map_err(|cause| wrong(&format!("it cannot be read: {cause}")))?;
-    // Some editors begin a file with this mark.
-    let token = text.trim_start_matches('\u{feff}').trim();
+    let bytes = std::fs::read(path).map_err(|cause| wrong(&format!("it cannot be read: {cause}")))?;
+    let text = decode(&bytes).map_err(|cause| wrong(&format!("it cannot be read: {cause}")))?;
+    let token = text.trim();
     if token.is_empty() { Err(wrong("it is empty")) } else { Ok(Secret::new(token)) }
 }
 

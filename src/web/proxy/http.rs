@@ -6,6 +6,7 @@ use crate::answer::Answer;
 use crate::request::Head;
 use crate::server::{BODY_MAX, Slot};
 use bytes::Bytes;
+use coreline_formats::text::without_utf8_mark;
 use coreline_rest_messages::{ApiError, code, quoted, v3};
 use http_body_util::BodyExt;
 use hyper::StatusCode;
@@ -183,7 +184,7 @@ impl Request<'_> {
 
     /// Parses a body without records; `None` if it is empty.
     pub(super) fn parse_optional<T: DeserializeOwned>(&self, body: &[u8]) -> Result<Option<T>, ApiError> {
-        let text = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body).trim_ascii();
+        let text = without_utf8_mark(body).trim_ascii();
         if text.is_empty() {
             return Ok(None);
         }
