@@ -1,7 +1,10 @@
 //! The difference between two texts, line by line.
 
-/// A larger table would take a moment. The lines between the first and the last difference then count as all new.
-const CELLS_MAX: usize = 1 << 18;
+use similar::{Algorithm, ChangeTag, capture_diff_slices_deadline};
+use std::time::{Duration, Instant};
+
+/// After this time, the lines that are not compared yet count as all new.
+const SEARCH_TIME_MAX: Duration = Duration::from_millis(100);
 /// Equal lines that are shown before and after a difference.
 const AROUND: usize = 3;
 
@@ -18,55 +21,17 @@ pub(super) enum Line<'a> {
 
 /// Returns the lines of both texts in their order.
 pub(super) fn lines<'a>(old: &'a str, new: &'a str) -> Vec<Line<'a>> {
-    let (old, new): (Vec<&str>, Vec<&str>) = (old.lines().collect(), new.lines().collect());
-    let equal = |pair: &(&&str, &&str)| pair.0 == pair.1;
-    let before = old.iter().zip(&new).take_while(equal).count();
-    let (old_rest, new_rest) = (&old[before..], &new[before..]);
-    let after = old_rest.iter().rev().zip(new_rest.iter().rev()).take_while(equal).count();
-    let (old_middle, end) = old_rest.split_at(old_rest.len() - after);
-    let new_middle = &new_rest[..new_rest.len() - after];
-    let mut found: Vec<Line<'a>> = old[..before].iter().copied().map(Line::Both).collect();
-    if old_middle.len().saturating_mul(new_middle.len()) > CELLS_MAX {
-        found.extend(old_middle.iter().copied().map(Line::Old));
-        found.extend(new_middle.iter().copied().map(Line::New));
-    } else {
-        add_middle(&mut found, old_middle, new_middle);
-    }
-    found.extend(end.iter().copied().map(Line::Both));
-    found
-}
-
-/// Keeps as many lines as possible: the longest common subsequence.
-fn add_middle<'a>(found: &mut Vec<Line<'a>>, old: &[&'a str], new: &[&'a str]) {
-    // The number of common lines from here to both ends, with a row for each old line.
-    let width = new.len() + 1;
-    let mut common = vec![0_u32; (old.len() + 1) * width];
-    for at_old in (0..old.len()).rev() {
-        for at_new in (0..new.len()).rev() {
-            let cell = at_old * width + at_new;
-            common[cell] = if old[at_old] == new[at_new] {
-                common[cell + width + 1] + 1
-            } else {
-                common[cell + width].max(common[cell + 1])
-            };
-        }
-    }
-    let (mut at_old, mut at_new) = (0, 0);
-    while at_old < old.len() && at_new < new.len() {
-        let cell = at_old * width + at_new;
-        if old[at_old] == new[at_new] {
-            found.push(Line::Both(old[at_old]));
-            (at_old, at_new) = (at_old + 1, at_new + 1);
-        } else if common[cell + width] >= common[cell + 1] {
-            found.push(Line::Old(old[at_old]));
-            at_old += 1;
-        } else {
-            found.push(Line::New(new[at_new]));
-            at_new += 1;
-        }
-    }
-    found.extend(old[at_old..].iter().copied().map(Line::Old));
-    found.extend(new[at_new..].iter().copied().map(Line::New));
+    let old: Vec<&'a str> = old.lines().collect();
+    let new: Vec<&'a str> = new.lines().collect();
+    let edits = capture_diff_slices_deadline(Algorithm::Myers, &old, &new, Some(Instant::now() + SEARCH_TIME_MAX));
+    let changes = edits.iter().flat_map(|edit| edit.iter_changes(&old, &new));
+    changes
+        .map(|change| match change.tag() {
+            ChangeTag::Equal => Line::Both(change.value()),
+            ChangeTag::Delete => Line::Old(change.value()),
+            ChangeTag::Insert => Line::New(change.value()),
+        })
+        .collect()
 }
 
 /// Leaves out lines that are far from a difference: `None` stands for some of them.
