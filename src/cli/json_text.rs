@@ -1,27 +1,10 @@
-//! JSON as it is written. A parser changes numbers with many digits, sorts the fields of objects, and keeps only one of several
-//! with the same name. These functions expect JSON that a parser has accepted.
+//! The fields of a JSON object as they are written, which a parser does not keep. It must have accepted the text.
 
-use coreline_registry::formats::string_len;
-
-/// Returns brackets, commas, colons, texts and other values, each as it is written, without the blanks between them.
-fn parts(json: &str) -> impl Iterator<Item = &str> {
-    let mut rest = json;
-    std::iter::from_fn(move || {
-        rest = rest.trim_start();
-        let end = match rest.as_bytes().first()? {
-            b'"' => string_len(rest),
-            b'{' | b'}' | b'[' | b']' | b',' | b':' => 1,
-            _ => rest.find(|c: char| c.is_whitespace() || ",]}".contains(c)).unwrap_or(rest.len()),
-        };
-        let (part, after) = rest.split_at(end);
-        rest = after;
-        Some(part)
-    })
-}
+use coreline_registry::json_text::tokens;
 
 /// Returns the fields of an object in their order: the name and the value of each, both as they are written.
 pub(super) fn fields(object: &str) -> Vec<(&str, String)> {
-    let parts: Vec<&str> = parts(object).collect();
+    let parts: Vec<&str> = tokens(object).collect();
     let mut depth = 0;
     let is_between_fields = |part: &&str| {
         match *part {

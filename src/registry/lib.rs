@@ -10,6 +10,7 @@
 //! | --- | --- |
 //! | `schema` | types of schemas, compatibility levels, modes, errors: the words of the interface |
 //! | `rest` | requests and answers |
+//! | `json_text` | the tokens of JSON, as they are written |
 //! | `tree_size` | how much memory a JSON body would take |
 //! | `schema_memory_limit` | the memory of all parsed schemas |
 //! | `access` | which rights a request needs |
@@ -29,6 +30,7 @@ mod contract;
 mod errors;
 pub mod formats;
 mod guid;
+pub mod json_text;
 pub mod records;
 mod requests;
 pub mod rest;

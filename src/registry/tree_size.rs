@@ -1,6 +1,8 @@
 //! Estimates the memory that JSON takes as a tree, without building one. It can be 90 times the size of the text: each
 //! `{"a":0}` gets a map with room for 11 entries.
 
+use crate::json_text::string_len;
+
 /// The first node of a map.
 const OBJECT_BYTES: usize = 640;
 /// The smallest allocation of a list.
@@ -16,14 +18,14 @@ pub(super) fn exceeds(json: &[u8], bytes_max: usize) -> bool {
 
 /// Returns the estimate that [`exceeds`] compares. It stops counting beyond `bytes_max`.
 pub(super) fn up_to(json: &[u8], bytes_max: usize) -> usize {
-    let (mut bytes, mut at, mut is_in_string) = (0, 0, false);
+    let mut bytes = 0;
+    let mut at = 0;
     while at < json.len() && bytes <= bytes_max {
-        match (json[at], is_in_string) {
-            (b'"', _) => is_in_string = !is_in_string,
-            (b'\\', true) => at += 1,
-            (b'{', false) => bytes += OBJECT_BYTES,
-            (b'[', false) => bytes += ARRAY_BYTES,
-            (b',' | b':', false) => bytes += ITEM_BYTES,
+        match json[at] {
+            b'"' => at += string_len(&json[at..]) - 1,
+            b'{' => bytes += OBJECT_BYTES,
+            b'[' => bytes += ARRAY_BYTES,
+            b',' | b':' => bytes += ITEM_BYTES,
             _ => {}
         }
         at += 1;

@@ -11,7 +11,6 @@ mod tests;
 
 pub use avro::AvroSchema;
 pub use json::JsonSchema;
-pub use json::string_len;
 pub use protobuf::{ProtobufSchema, text_of_descriptor};
 pub use readable::hex;
 

@@ -1,46 +1,36 @@
 //! Breaks JSON into lines that people can read. A parser would sort the keys of an object, and round numbers.
 
+use coreline_registry::json_text::tokens;
+
 /// Deeper levels are not moved further to the right.
 const DEPTH_MAX: usize = 40;
 
 /// Returns the text in lines. Ends soon after `most` bytes. What is no JSON comes back in odd lines.
 pub(super) fn indented(json: &str, most: usize) -> String {
     let (mut out, mut depth) = (String::new(), 0_usize);
-    let (mut in_string, mut is_escaped) = (false, false);
-    for letter in json.chars() {
-        if out.len() > most {
-            break;
-        }
-        if in_string {
-            out.push(letter);
-            in_string = letter != '"' || is_escaped;
-            is_escaped = letter == '\\' && !is_escaped;
-            continue;
-        }
-        match letter {
-            ' ' | '\t' | '\r' | '\n' => {}
-            '{' | '[' => {
-                out.push(letter);
+    for token in tokens(json) {
+        let Some(room) = most.checked_sub(out.len()) else { break };
+        match token {
+            "{" | "[" => {
+                out.push_str(token);
                 depth += 1;
                 new_line(&mut out, depth);
             }
-            '}' | ']' => {
+            "}" | "]" => {
                 depth = depth.saturating_sub(1);
                 out.truncate(out.trim_end().len());
                 if !out.ends_with(['{', '[']) {
                     new_line(&mut out, depth);
                 }
-                out.push(letter);
+                out.push_str(token);
             }
-            ',' => {
-                out.push(letter);
+            "," => {
+                out.push_str(token);
                 new_line(&mut out, depth);
             }
-            ':' => out.push_str(": "),
-            _ => {
-                out.push(letter);
-                in_string = letter == '"';
-            }
+            ":" => out.push_str(": "),
+            // The caller sees by the length that the text was cut.
+            _ => out.push_str(&token[..token.ceil_char_boundary(room.saturating_add(1))]),
         }
     }
     out
@@ -80,6 +70,7 @@ mod tests {
     fn deep_and_long_texts_are_cut() {
         let length = indented(&"[".repeat(1 << 20), 1000).len();
         assert!((1001..1200).contains(&length), "{length} bytes");
+        assert_eq!(indented(r#""aäaaaa""#, 2), "\"aä");
     }
 
     fn any_json() -> impl Strategy<Value = Value> {

@@ -2,7 +2,7 @@
 //! any size. `serde_json` sorts keys and rounds large integers, but schemas are stored and compared as texts.
 
 use super::super::readable::float;
-use super::super::string_len;
+use crate::json_text::string_len;
 use serde_json::Value;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -228,7 +228,7 @@ impl Parser<'_> {
         if self.skip_blanks()? != Some('"') {
             return Err("expected a string".to_owned());
         }
-        let (string, rest) = self.rest.split_at(string_len(self.rest));
+        let (string, rest) = self.rest.split_at(string_len(self.rest.as_bytes()));
         let string = serde_json::from_str(string)
             .map_err(|_| "a string has no end, an invalid escape sequence or a control character")?;
         self.rest = rest;

@@ -30,8 +30,6 @@ mod values;
 #[cfg(test)]
 mod tests;
 
-pub use text::string_len;
-
 use super::records::{Budget, RecordError};
 use super::{Incompatibility, InvalidSchema, Referenced};
 use jsonschema::{Draft, ValidationError, Validator, draft201909, draft202012};

@@ -1,33 +1,14 @@
 //! The text of a schema without blanks.
 
+use crate::json_text::tokens;
 use std::borrow::Cow;
 
 /// Removes the blanks of a JSON text, and writes each character of its strings in one way: `\u00e9` becomes `é`. Keys keep
 /// their order.
 pub(super) fn without_blanks(text: &str) -> String {
-    let (mut compact, mut rest) = (String::with_capacity(text.len()), text);
-    while let Some(quote) = rest.find('"') {
-        let (before, from_quote) = rest.split_at(quote);
-        let (string, after) = from_quote.split_at(string_len(from_quote));
-        compact.extend(before.chars().filter(|c| !c.is_ascii_whitespace()));
-        compact.push_str(&in_one_way(string));
-        rest = after;
-    }
-    compact.extend(rest.chars().filter(|c| !c.is_ascii_whitespace()));
+    let mut compact = String::with_capacity(text.len());
+    compact.extend(tokens(text).map(in_one_way));
     compact
-}
-
-/// Returns the length of the string that a text begins with, with both quotes.
-pub fn string_len(text: &str) -> usize {
-    let mut is_escaped = false;
-    for (at, byte) in text.bytes().enumerate().skip(1) {
-        match byte {
-            b'"' if !is_escaped => return at + 1,
-            b'\\' if !is_escaped => is_escaped = true,
-            _ => is_escaped = false,
-        }
-    }
-    text.len()
 }
 
 fn in_one_way(string: &str) -> Cow<'_, str> {
