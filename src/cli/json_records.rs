@@ -4,7 +4,6 @@ use super::json_text::fields;
 use super::line_sender::Parsed;
 use bytes::Bytes;
 use coreline_client::now_ms;
-use coreline_client::record_json::from_hex;
 pub(super) use coreline_client::record_json::{text_or_hex, write_line};
 use coreline_connection::NewRecord;
 use serde_json::Value;
@@ -67,7 +66,8 @@ fn bytes_of(written: &str) -> Result<Option<Bytes>, String> {
         return text(written).map(|text| Some(text.into()));
     }
     let digits = written.strip_prefix(r#"{"hex":""#).and_then(|rest| rest.strip_suffix(r#""}"#));
-    Ok(Some(digits.and_then(from_hex).map_or_else(|| written.to_owned().into(), Bytes::from)))
+    let bytes = digits.and_then(|digits| hex::decode(digits).ok());
+    Ok(Some(bytes.map_or_else(|| written.to_owned().into(), Bytes::from)))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use std::io::{self, Write};
 /// Returns bytes as JSON: text if they are UTF-8, also with control characters.
 pub fn text_or_hex(bytes: Option<&[u8]>) -> Value {
     bytes.map_or(Value::Null, |bytes| {
-        std::str::from_utf8(bytes).map_or_else(|_| json!({ "hex": to_hex(bytes) }), Value::from)
+        std::str::from_utf8(bytes).map_or_else(|_| json!({ "hex": hex::encode(bytes) }), Value::from)
     })
 }
 
@@ -46,21 +46,6 @@ pub fn write_line(
     let timestamp = record.append_time.unwrap_or(record.timestamp);
     serde_json::to_writer(&mut *out, &Printed { headers, key, offset, partition, timestamp, transaction, value })?;
     out.write_all(b"\n")
-}
-
-/// Returns the bytes of hexadecimal digits; `None` for everything else.
-pub fn from_hex(digits: &str) -> Option<Vec<u8>> {
-    let (pairs, rest) = digits.as_bytes().as_chunks::<2>();
-    let number = |digit: u8| char::from(digit).to_digit(16);
-    let byte = |pair: &[u8; 2]| u8::try_from((number(pair[0])? << 4) | number(pair[1])?).ok();
-    let bytes = pairs.iter().map(byte).collect::<Option<Vec<u8>>>()?;
-    rest.is_empty().then_some(bytes)
-}
-
-/// Returns bytes as hexadecimal digits.
-pub fn to_hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }
 
 #[cfg(test)]

@@ -43,8 +43,7 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
             | Tag::BmpString,
         ) => format!("{name}={}", escape(&String::from_utf8_lossy(value.as_bytes()))),
         _ => {
-            let encoded = value.to_der_vec().unwrap_or_default();
-            let digits: String = encoded.iter().map(|byte| format!("{byte:02x}")).collect();
+            let digits = hex::encode(value.to_der_vec().unwrap_or_default());
             format!("{}=#{digits}", name.unwrap_or(&id))
         }
     }

@@ -4,9 +4,9 @@ use super::cluster::Cluster;
 use super::{min_in_sync, requests};
 use crate::record_loss::{self, Losses};
 use crate::setting::settings_of_a_broker;
+use coreline_client::call_coreline;
 use coreline_client::topic_changes::Mode;
 use coreline_client::users::random_salt;
-use coreline_client::{call_coreline, record_json};
 use coreline_config::Source;
 use coreline_config::retention::{Changes, Cut, decides};
 use coreline_connection::{Client, ConnectOptions};
@@ -129,7 +129,7 @@ fn user(cluster: &mut Cluster, named: Option<&Principal>) -> Result<User, String
     }
     if cluster.is_coreline()? {
         // Only the broker knows what it has made of a certificate or a token, and from which address it sees the client.
-        let client_id = format!("coreline-apply-{}", record_json::to_hex(&random_salt()?));
+        let client_id = format!("coreline-apply-{}", hex::encode(random_salt()?));
         let options = ConnectOptions { client_id: client_id.clone(), ..cluster.access.options.clone() };
         let mut client = Client::connect(&cluster.access.servers, options)?;
         if let Some(own) =

@@ -122,7 +122,7 @@ fn read_plan(directory: &Path) -> Result<Option<Plan>, String> {
 fn random_text() -> Result<String, String> {
     let mut bytes = [0; 32];
     fill_randomly(&mut bytes)?;
-    Ok(bytes.map(|byte| format!("{byte:02x}")).concat())
+    Ok(hex::encode(bytes))
 }
 
 fn settings_of(args: &InitArgs) -> Result<BTreeMap<String, String>, String> {

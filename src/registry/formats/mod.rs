@@ -12,7 +12,6 @@ mod tests;
 pub use avro::AvroSchema;
 pub use json::JsonSchema;
 pub use protobuf::{ProtobufSchema, text_of_descriptor};
-pub use readable::hex;
 
 use super::schema::SchemaType;
 use records::{Budget, RECORD_BYTES_MAX, Style};

@@ -3,35 +3,22 @@
 use super::records::RecordError;
 use jiff::Timestamp;
 use serde_json::{Number, Value, json};
-use std::fmt::Write;
 
-/// Returns bytes as text if they are text, otherwise in [`hex`].
+/// Returns bytes as text if they are text, otherwise as `{"hex": "…"}`.
 pub(super) fn text_or_hex(bytes: &[u8]) -> Value {
     let is_text = |text: &&str| !text.chars().any(|c| c.is_control() && !matches!(c, '\n' | '\r' | '\t'));
-    std::str::from_utf8(bytes).ok().filter(is_text).map_or_else(|| hex(bytes), Value::from)
+    std::str::from_utf8(bytes).ok().filter(is_text).map_or_else(|| json!({ "hex": hex::encode(bytes) }), Value::from)
 }
 
 /// The inverse of [`text_or_hex`].
 pub(super) fn bytes_of(value: &Value) -> Result<Vec<u8>, RecordError> {
-    let from_hex = |digits: &str| -> Option<Vec<u8>> {
-        let digits: Vec<u32> = digits.chars().map(|digit| digit.to_digit(16)).collect::<Option<_>>()?;
-        digits.len().is_multiple_of(2).then(|| digits.chunks(2).map(|pair| (16 * pair[0] + pair[1]) as u8).collect())
-    };
+    let from_hex = |digits: &str| hex::decode(digits).ok();
     let bytes = match value {
         Value::String(text) => Some(text.as_bytes().to_vec()),
         Value::Object(members) if members.len() == 1 => members.get("hex").and_then(Value::as_str).and_then(from_hex),
         _ => None,
     };
     bytes.ok_or_else(|| RecordError::expected(r#"bytes, as text or as {"hex": "00ff"}"#, value))
-}
-
-/// Returns bytes as `{"hex": "…"}`.
-pub fn hex(bytes: &[u8]) -> Value {
-    let digits = bytes.iter().fold(String::with_capacity(2 * bytes.len()), |mut digits, byte| {
-        let _ = write!(digits, "{byte:02x}");
-        digits
-    });
-    json!({ "hex": digits })
 }
 
 /// Returns a number, or `"NaN"`, `"Infinity"` or `"-Infinity"`, which JSON has no numbers for.

@@ -10,7 +10,7 @@ use crate::console::schemas::ask;
 use crate::registry::has_write_rules;
 use bytes::Bytes;
 use coreline_client::leaders::Leaders;
-use coreline_client::record_json::{from_hex, text_or_hex};
+use coreline_client::record_json::text_or_hex;
 use coreline_client::{Trouble, now_ms};
 use coreline_connection::{Compression, NewRecord, ProduceOptions, partition_of_key};
 use coreline_registry::SchemaId;
@@ -76,7 +76,7 @@ fn bytes_of(text: &str, field: &str, format: &str) -> Result<Option<Bytes>, Refu
     match format {
         "text" => Ok(Some(text.to_owned().into())),
         "hex" => {
-            let bytes = from_hex(&text.split_whitespace().collect::<String>()).map(|bytes| Some(bytes.into()));
+            let bytes = hex::decode(text.split_whitespace().collect::<String>()).ok().map(|bytes| Some(bytes.into()));
             bytes.ok_or_else(|| Refusal::wrong(format!("{field}: expected pairs of hexadecimal digits, such as 00 ff")))
         }
         "tombstone" if text.is_empty() => Ok(None),

@@ -13,7 +13,7 @@ use crate::console::page_elements::number;
 use crate::request::Params;
 use bytes::Bytes;
 use coreline_client::in_words::{counted, parse_time};
-use coreline_client::record_json::{text_or_hex, to_hex, write_line};
+use coreline_client::record_json::{text_or_hex, write_line};
 use coreline_client::{Trouble, fetched_records};
 use coreline_connection::OffsetSpec;
 use coreline_formats::log::batch::{Record, RecordBatchHeader};
@@ -243,7 +243,7 @@ fn csv_cell(value: Value) -> String {
         Value::Null => return String::new(),
         // A spreadsheet drops these bytes, and would show the 64-bit key 49 as 1.
         Value::String(text) if text.contains(|character: char| character < ' ' && !character.is_ascii_whitespace()) => {
-            json!({ "hex": to_hex(text.as_bytes()) }).to_string()
+            json!({ "hex": hex::encode(text.as_bytes()) }).to_string()
         }
         Value::String(text) => text,
         other => other.to_string(),
