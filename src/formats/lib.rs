@@ -8,6 +8,7 @@ pub mod ids;
 pub mod internal_topics;
 pub mod log;
 pub mod pattern;
+pub mod protobuf_wire;
 pub mod protocol;
 pub mod sealed;
 pub mod text;

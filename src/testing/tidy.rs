@@ -62,6 +62,7 @@ const EDGES_WITHOUT_IO: &[(&str, Edges)] = &[
             ("error_code", &[]),
             ("cow_map", &[]),
             ("pattern", &[]),
+            ("protobuf_wire", &[]),
             ("sealed", &[]),
             ("text", &[]),
             ("protocol", &["ids", "error_code"]),

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `collector` | the client instances of one broker, their last metrics, and all limits |
 //! | `otlp` | reads and labels OpenTelemetry's metrics format |
-//! | `protobuf` | the wire format of Protocol Buffers |
+//! | `protobuf` | the fields of a Protobuf message |
 
 mod collector;
 pub mod otlp;

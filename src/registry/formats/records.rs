@@ -131,28 +131,6 @@ pub(super) fn narrowed(value: f64) -> Option<f32> {
     Some(value as f32).filter(|narrow| narrow.is_finite() || !value.is_finite())
 }
 
-/// Appends an unsigned integer in groups of 7 bits.
-pub(super) fn put_varint(mut value: u64, out: &mut Vec<u8>) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
-}
-
-/// Takes an unsigned integer from the front of `bytes`; `None` if it is truncated, or longer than 10 bytes.
-pub(super) fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let byte = *bytes.split_off_first()?;
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Some(value);
-        }
-    }
-    None
-}
-
 /// Maps 0, -1, 1, -2 … to 0, 1, 2, 3 …
 pub(super) const fn zigzag(value: i64) -> u64 {
     ((value << 1) ^ (value >> 63)).cast_unsigned()

@@ -2,9 +2,10 @@
 
 use super::super::field_order::Parts;
 use super::super::readable::{float, short_float, text_or_hex, time};
-use super::super::records::{Budget, DEPTH_MAX, OBJECT_BYTES, RecordError, Style, VALUE_BYTES, take_varint, unzigzag};
+use super::super::records::{Budget, DEPTH_MAX, OBJECT_BYTES, RecordError, Style, VALUE_BYTES, unzigzag};
 use super::ordered_json::Json;
 use super::schema::{Definition, NamedType, Shape, Type};
+use coreline_formats::protobuf_wire::take_varint;
 use serde_json::{Map, Value};
 use uuid::Uuid;
 

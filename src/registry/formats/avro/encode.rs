@@ -1,12 +1,11 @@
 //! Encodes records that are given in Avro's JSON encoding, or as they are decoded for people.
 
 use super::super::readable;
-use super::super::records::{
-    Budget, DEPTH_MAX, RecordError, Style, VALUE_BYTES, excerpt, float_of, narrowed, put_varint, zigzag,
-};
+use super::super::records::{Budget, DEPTH_MAX, RecordError, Style, VALUE_BYTES, excerpt, float_of, narrowed, zigzag};
 use super::logical_types;
 use super::ordered_json::Json;
 use super::schema::{Definition, Field, NamedType, Shape, Type, short_name};
+use coreline_formats::protobuf_wire::put_varint;
 use serde_json::Value;
 use std::collections::HashSet;
 

@@ -2,12 +2,12 @@
 
 use super::super::field_order::{self, Parts};
 use super::super::readable::{float, short_float, text_or_hex, time_of};
-use super::super::records::{Budget, OBJECT_BYTES, RecordError, Style, VALUE_BYTES, excerpt, take_varint, unzigzag};
+use super::super::records::{Budget, OBJECT_BYTES, RecordError, Style, VALUE_BYTES, excerpt, unzigzag};
 use super::model::{Field, FileId, Kind, MessageId, Pool, Scalar};
 use super::record::{Datum, Record, Values};
 use super::well_known::{NULL_VALUE, WellKnown, duration_text, path_text, timestamp_text};
-use super::wire::DEPTH_MAX;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use coreline_formats::protobuf_wire::{DEPTH_MAX, take_varint};
 use serde_json::{Map, Value};
 
 /// Decodes a record of one of the messages in a file.

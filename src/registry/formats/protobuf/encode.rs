@@ -6,8 +6,8 @@ use super::features::OPEN_ENUM;
 use super::model::{Field, FileId, Kind, MessageId, Pool, Scalar};
 use super::record::Datum;
 use super::well_known::{NULL_VALUE, WellKnown, duration_of, path_of, timestamp_of};
-use super::wire::{DEPTH_MAX, Raw};
 use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine as _};
+use coreline_formats::protobuf_wire::{DEPTH_MAX, Raw};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, HashSet};
 

@@ -1,7 +1,7 @@
 //! Editions and their features. `proto2` and `proto3` are treated as editions with fixed features, as `protoc` does.
 
 use super::model::Target;
-use super::wire;
+use coreline_formats::protobuf_wire;
 
 /// With its number in descriptors.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,9 +67,9 @@ impl Features {
 
     /// Returns the features of a declaration that inherits these, and has the encoded `options`.
     pub(super) fn merged(mut self, target: Target, options: &[u8]) -> Self {
-        for features in wire::all_bytes(options, features_field(target)) {
+        for features in protobuf_wire::all_bytes(options, features_field(target)) {
             for (number, value) in (1..).zip(&mut self.0) {
-                *value = wire::last_varint(features, number).map_or(*value, |set| set as u8);
+                *value = protobuf_wire::last_varint(features, number).map_or(*value, |set| set as u8);
             }
         }
         self

@@ -8,8 +8,8 @@ use super::model::{
     OptionsId, Pool, Problem, Scalar, Scope, Service, Span, Target, Visibility, problem,
 };
 use super::to_descriptor::GROUP;
-use super::wire::{self, all_bytes, all_varints, flag, last_varint};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use coreline_formats::protobuf_wire::{self, all_bytes, all_varints, flag, last_varint};
 use std::collections::HashSet;
 
 /// Returns the descriptor that a schema consists of; `None` if it is a text. Serializers for Python, JavaScript and .NET
@@ -18,7 +18,7 @@ pub(super) fn from_base64(schema: &str) -> Option<Vec<u8>> {
     let descriptor = BASE64_STANDARD.decode(schema.trim()).ok()?;
     // Many short words are base64 of some field. A file has a name, a package, an import or a declaration.
     let is_file = (1..=7).any(|number| all_bytes(&descriptor, number).next().is_some());
-    (is_file && wire::is_message(&descriptor)).then_some(descriptor)
+    (is_file && protobuf_wire::is_message(&descriptor)).then_some(descriptor)
 }
 
 /// Adds the declarations of a descriptor to `file`, which is the last file of the pool.
@@ -51,7 +51,8 @@ pub(super) fn read(pool: &mut Pool, file: FileId, descriptor: &[u8]) -> Result<(
 }
 
 fn parts(message: &[u8], number: i32) -> impl Iterator<Item = Result<&[u8], Problem>> {
-    let checked = |part| if wire::is_message(part) { Ok(part) } else { problem(None, "the descriptor is malformed") };
+    let checked =
+        |part| if protobuf_wire::is_message(part) { Ok(part) } else { problem(None, "the descriptor is malformed") };
     all_bytes(message, number).map(checked)
 }
 

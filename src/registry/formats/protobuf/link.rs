@@ -11,7 +11,7 @@ use super::model::{
 };
 use super::names::{Visible, prefixes, qualified, synthetic_oneofs};
 use super::options::{self, number};
-use super::wire;
+use coreline_formats::protobuf_wire;
 use std::collections::hash_map::Entry;
 use std::mem::take;
 
@@ -248,14 +248,14 @@ impl Linker<'_> {
     fn derive_encodings(&mut self) {
         let pool = &mut *self.pool;
         let options = pool.encoded(pool[self.file].options);
-        let is_lite = wire::last_varint(options, number::OPTIMIZE_FOR) == Some(number::LITE_RUNTIME);
+        let is_lite = protobuf_wire::last_varint(options, number::OPTIMIZE_FOR) == Some(number::LITE_RUNTIME);
         pool[self.file].features = Features::defaults(pool[self.file].edition).merged(Target::File, options);
         pool[self.file].is_lite = is_lite;
         for id in pool[self.file].all_messages() {
             let (header, scope) = (&pool[id].header, pool.inside(id));
             let options = pool.encoded(header.options);
             let features = pool.features(header.scope).merged(Target::Message, options);
-            pool[id].is_message_set = wire::flag(options, number::MESSAGE_SET_WIRE_FORMAT);
+            pool[id].is_message_set = protobuf_wire::flag(options, number::MESSAGE_SET_WIRE_FORMAT);
             pool[id].header.features = features;
             let oneofs = pool[id].oneofs.iter();
             let oneofs: Vec<_> =
@@ -287,7 +287,7 @@ pub(super) fn missing_import(name: &str) -> String {
 fn derive_encoding(pool: &mut Pool, scope: Scope, inherited: Features, field: &mut Field) {
     let options = pool.encoded(field.options);
     let features = inherited.merged(Target::Field, options);
-    let packed = wire::last_varint(options, number::PACKED).map_or(features.has(PACKED), |packed| packed != 0);
+    let packed = protobuf_wire::last_varint(options, number::PACKED).map_or(features.has(PACKED), |packed| packed != 0);
     field.features = features;
     field.is_packed = packed && field.is_packable();
     field.is_required = field.label == Label::Required || (features.has(LEGACY_REQUIRED) && !field.is_repeated());
@@ -313,7 +313,7 @@ fn is_entry_of(pool: &Pool, id: MessageId, field: &Field) -> bool {
     let is_plain = |field: &Field| field.label == Label::Optional && !field.is_proto3_optional && !field.is_group;
     field.is_repeated()
         && *entry.header.name == map_entry_name(&field.name)
-        && wire::flag(pool.encoded(entry.header.options), number::MAP_ENTRY)
+        && protobuf_wire::flag(pool.encoded(entry.header.options), number::MAP_ENTRY)
         && matches!(key.kind, Kind::Scalar(scalar) if scalar.is_map_key())
         && (&*key.name, key.number, &*value.name, value.number) == ("key", 1, "value", 2)
         && is_plain(key)

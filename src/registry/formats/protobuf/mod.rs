@@ -16,7 +16,7 @@
 //! | `rules` | what else `protoc` rejects |
 //! | `text`, `to_descriptor` | write a text or a descriptor |
 //! | `compatibility` | which schemas can read each other's records |
-//! | `wire`, `record` | the binary encoding |
+//! | `record` | the binary encoding |
 //! | `decode`, `encode`, `well_known` | records to JSON, and back |
 
 mod compatibility;
@@ -41,7 +41,6 @@ mod tests;
 mod text;
 mod to_descriptor;
 mod well_known;
-mod wire;
 
 use super::records::{Budget, RecordError, Style};
 use super::{Incompatibility, InvalidSchema, Referenced};

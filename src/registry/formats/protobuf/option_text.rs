@@ -7,7 +7,7 @@ use super::model::{Field, FileId, Kind, MessageId, Pool, Problem, Symbol, TEXT_B
 use super::names::Visible;
 use super::options::{confluent_option, definition, number};
 use super::record::{Datum, Record, Values};
-use super::wire::{self, DEPTH_MAX};
+use coreline_formats::protobuf_wire::{self, DEPTH_MAX};
 
 /// Fields of `FieldOptions.FeatureSupport`.
 const EDITION_INTRODUCED: i32 = 1;
@@ -168,7 +168,7 @@ impl<'a> Writer<'a> {
         let (types, target) = (self.types, self.target);
         let options = types.encoded(field.options);
         self.budget.charge(options.len() / 8)?;
-        let mut targets = wire::all_varints(options, number::TARGETS).peekable();
+        let mut targets = protobuf_wire::all_varints(options, number::TARGETS).peekable();
         if targets.peek().is_some() && !targets.any(|allowed| allowed == target as u64) {
             self.note_violation(format!(
                 "the option {} cannot be set on a declaration of the kind {target:?}",
@@ -190,9 +190,9 @@ impl<'a> Writer<'a> {
 
     fn check_edition(&mut self, name: &str, options: &[u8], feature_support: i32) {
         let edition = self.edition as u64;
-        for support in wire::all_bytes(options, feature_support) {
-            if wire::last_varint(support, EDITION_INTRODUCED).is_some_and(|introduced| edition < introduced)
-                || wire::last_varint(support, EDITION_REMOVED).is_some_and(|removed| edition >= removed)
+        for support in protobuf_wire::all_bytes(options, feature_support) {
+            if protobuf_wire::last_varint(support, EDITION_INTRODUCED).is_some_and(|introduced| edition < introduced)
+                || protobuf_wire::last_varint(support, EDITION_REMOVED).is_some_and(|removed| edition >= removed)
             {
                 self.note_violation(format!(
                     "{name} cannot be used in {} {}",

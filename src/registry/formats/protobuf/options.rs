@@ -7,7 +7,7 @@ use super::lexer::Lexer;
 use super::model::{Field, FileId, Kind, MessageId, Pool, Problem, Symbol, Target, problem};
 use super::names::Visible;
 use super::record::Datum;
-use super::wire::{DEPTH_MAX, Raw};
+use coreline_formats::protobuf_wire::{DEPTH_MAX, Raw};
 use std::collections::HashMap;
 
 /// Numbers in `descriptor.proto` of the options and values that rules depend on.

@@ -2,7 +2,7 @@
 
 use super::super::records::{Budget, RecordError, VALUE_BYTES, unzigzag, zigzag};
 use super::model::{Extension, Field, Kind, MessageId, Pool, Scalar};
-use super::wire::{self, Raw};
+use coreline_formats::protobuf_wire::{self, Raw};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
@@ -136,7 +136,7 @@ impl<'a> Record<'a> {
         let mut oneofs = BTreeMap::new();
         while !bytes.is_empty() {
             let malformed = || format!("the data is not a valid {} message", pool[of].header.full_name);
-            let (number, raw) = wire::take_field(&mut bytes).ok_or_else(malformed)?;
+            let (number, raw) = protobuf_wire::take_field(&mut bytes).ok_or_else(malformed)?;
             let known = pool[of].field(number).map(|field| (field, None)).or_else(|| {
                 let extension = &pool[*pool.extension_numbers.get(&(of, number))?];
                 Some((&extension.field, Some(extension)))

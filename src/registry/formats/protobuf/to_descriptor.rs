@@ -9,7 +9,7 @@ use super::model::{
     Enum, Field, FileId, Header, ImportKind, Kind, MessageId, OptionsId, Pool, Scalar, Scope, Service, Span, Visibility,
 };
 use super::names::synthetic_oneofs;
-use super::wire::Raw;
+use coreline_formats::protobuf_wire::Raw;
 use std::collections::HashSet;
 
 /// The values of `FieldDescriptorProto.Type` that are no scalars.

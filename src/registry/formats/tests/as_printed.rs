@@ -3,7 +3,8 @@
 use super::parse;
 use crate::SchemaType::{Avro, Json, Protobuf};
 use crate::formats::Parsed;
-use crate::formats::records::{put_varint, zigzag};
+use crate::formats::records::zigzag;
+use coreline_formats::protobuf_wire::put_varint;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 

@@ -161,11 +161,11 @@ fn nesting_is_limited() {
     // Each level is decoded on its own, because an Any has its message as bytes.
     let any = (0..200).fold(Vec::new(), |inner: Vec<u8>, _| {
         let mut outer = b"\x0a\x15a/google.protobuf.Any\x12".to_vec();
-        crate::formats::records::put_varint(inner.len() as u64, &mut outer);
+        coreline_formats::protobuf_wire::put_varint(inner.len() as u64, &mut outer);
         [outer, inner].concat()
     });
     let mut data = vec![0, 0x62];
-    crate::formats::records::put_varint(any.len() as u64, &mut data);
+    coreline_formats::protobuf_wire::put_varint(any.len() as u64, &mut data);
     let why = parse(Protobuf, PROTOBUF, &[]).decode_as_json(&[data, any].concat()).expect_err("too deep");
     assert!(why.ends_with("levels deep"), "{why}");
 }

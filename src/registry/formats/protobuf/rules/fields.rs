@@ -4,8 +4,8 @@ use super::super::features::{DELIMITED, Edition, IMPLICIT_PRESENCE, OPEN_ENUM, P
 use super::super::model::{FIELD_NUMBER_MAX, Field, FileId, Kind, Label, MessageId, Pool, Scalar};
 use super::super::names::qualified;
 use super::super::options::number;
-use super::super::wire::{flag, last_varint};
 use super::{Checked, own_features, reject};
+use coreline_formats::protobuf_wire::{flag, last_varint};
 use std::collections::HashSet;
 
 /// The numbers that Protobuf keeps for itself.

@@ -14,7 +14,7 @@ mod style;
 use super::features::{BEST_EFFORT_JSON, Edition, Features, LEGACY_REQUIRED, OPEN_ENUM};
 use super::model::{Enum, Field, FileId, ImportKind, Message, Pool, Position, Problem, Target, camel_case, problem};
 use super::options::number;
-use super::wire::{flag, last_varint};
+use coreline_formats::protobuf_wire::{flag, last_varint};
 use std::collections::{HashMap, HashSet};
 
 type Checked = Result<(), Problem>;

@@ -3,8 +3,8 @@
 use super::super::lexer::is_in_word;
 use super::super::model::{Enum, FIELD_NUMBER_MAX, FileId, Header, Message, Pool, Position, Scalar, Span, problem};
 use super::super::options::number;
-use super::super::wire::{all_bytes, flag, last_varint};
 use super::{Checked, reject};
+use coreline_formats::protobuf_wire::{all_bytes, flag, last_varint};
 use std::collections::{HashMap, HashSet};
 
 /// Fields of `ExtensionRangeOptions.Declaration`.

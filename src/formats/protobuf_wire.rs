@@ -1,9 +1,7 @@
-//! Protobuf's binary encoding, without a schema.
-
-use super::super::records::{put_varint, take_varint};
+//! Protobuf's binary encoding, without a schema. Avro has the same varints.
 
 /// The deepest nesting of messages in a record or an option. The libraries of most languages read no more.
-pub(super) const DEPTH_MAX: usize = 100;
+pub const DEPTH_MAX: usize = 100;
 
 const VARINT: u8 = 0;
 const FIXED_64: u8 = 1;
@@ -14,17 +12,22 @@ const FIXED_32: u8 = 5;
 
 /// The value of a field, as far as it is known without a schema.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Raw<'a> {
+pub enum Raw<'a> {
+    /// An integer, a boolean or an enum.
     Varint(u64),
+    /// A number of 8 bytes.
     Fixed64(u64),
+    /// A number of 4 bytes.
     Fixed32(u32),
+    /// A string, a message or a packed list.
     Bytes(&'a [u8]),
+    /// The fields of a group.
     Group(&'a [u8]),
 }
 
 impl Raw<'_> {
     /// Appends the value as the field `number`.
-    pub(super) fn put(self, number: i32, out: &mut Vec<u8>) {
+    pub fn put(self, number: i32, out: &mut Vec<u8>) {
         let tag = |wire_type: u8| u64::from(number.cast_unsigned()) << 3 | u64::from(wire_type);
         let wire_type = match self {
             Self::Varint(_) => VARINT,
@@ -40,7 +43,8 @@ impl Raw<'_> {
         }
     }
 
-    pub(super) fn put_untagged(self, out: &mut Vec<u8>) {
+    /// Appends the value without a tag, as in a packed list.
+    pub fn put_untagged(self, out: &mut Vec<u8>) {
         match self {
             Self::Varint(value) => put_varint(value, out),
             Self::Fixed64(value) => out.extend(value.to_le_bytes()),
@@ -54,7 +58,7 @@ impl Raw<'_> {
     }
 
     /// Takes another value of this wire type from a packed list.
-    pub(super) fn take_alike<'a>(self, rest: &mut &'a [u8]) -> Option<Raw<'a>> {
+    pub fn take_alike<'a>(self, rest: &mut &'a [u8]) -> Option<Raw<'a>> {
         let wire_type = match self {
             Self::Fixed64(_) => FIXED_64,
             Self::Fixed32(_) => FIXED_32,
@@ -64,12 +68,37 @@ impl Raw<'_> {
     }
 }
 
+/// Appends an unsigned integer in groups of 7 bits.
+#[inline]
+pub fn put_varint(mut value: u64, out: &mut Vec<u8>) {
+    while value >= 0x80 {
+        out.push(value as u8 | 0x80);
+        value >>= 7;
+    }
+    out.push(value as u8);
+}
+
+/// Takes an unsigned integer from the front of `bytes`; `None` if it is truncated, or longer than 10 bytes.
+#[inline]
+pub fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
+    let mut value = 0;
+    for shift in (0..64).step_by(7) {
+        let byte = *bytes.split_off_first()?;
+        value |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Some(value);
+        }
+    }
+    None
+}
+
 fn take_tag(rest: &mut &[u8]) -> Option<(i32, u8)> {
     let tag = take_varint(rest)?;
     Some((i32::try_from(tag >> 3).ok().filter(|number| *number > 0)?, tag as u8 & 7))
 }
 
-fn take_value<'a>(rest: &mut &'a [u8], wire_type: u8) -> Option<Raw<'a>> {
+/// Takes a value from the front of a message; `None` if it is malformed, or a group.
+pub fn take_value<'a>(rest: &mut &'a [u8], wire_type: u8) -> Option<Raw<'a>> {
     Some(match wire_type {
         VARINT => Raw::Varint(take_varint(rest)?),
         FIXED_64 => Raw::Fixed64(u64::from_le_bytes(rest.split_off(..8)?.try_into().ok()?)),
@@ -83,7 +112,7 @@ fn take_value<'a>(rest: &mut &'a [u8], wire_type: u8) -> Option<Raw<'a>> {
 }
 
 /// Takes the next field from the front of a message; `None` if it is malformed, or if there is none.
-pub(super) fn take_field<'a>(rest: &mut &'a [u8]) -> Option<(i32, Raw<'a>)> {
+pub fn take_field<'a>(rest: &mut &'a [u8]) -> Option<(i32, Raw<'a>)> {
     let (number, wire_type) = take_tag(rest)?;
     if wire_type != GROUP_START {
         return Some((number, take_value(rest, wire_type)?));
@@ -103,12 +132,12 @@ pub(super) fn take_field<'a>(rest: &mut &'a [u8]) -> Option<(i32, Raw<'a>)> {
 }
 
 /// Returns the fields of a message up to the first malformed one.
-pub(super) fn fields(mut message: &[u8]) -> impl Iterator<Item = (i32, Raw<'_>)> {
+pub fn fields(mut message: &[u8]) -> impl Iterator<Item = (i32, Raw<'_>)> {
     std::iter::from_fn(move || take_field(&mut message))
 }
 
 /// Returns true if bytes are a sequence of fields.
-pub(super) fn is_message(mut message: &[u8]) -> bool {
+pub fn is_message(mut message: &[u8]) -> bool {
     while !message.is_empty() {
         if take_field(&mut message).is_none() {
             return false;
@@ -118,7 +147,7 @@ pub(super) fn is_message(mut message: &[u8]) -> bool {
 }
 
 /// Returns the strings or messages that a message has for a field.
-pub(super) fn all_bytes(message: &[u8], number: i32) -> impl Iterator<Item = &[u8]> {
+pub fn all_bytes(message: &[u8], number: i32) -> impl Iterator<Item = &[u8]> {
     fields(message).filter_map(move |field| match field {
         (found, Raw::Bytes(bytes)) if found == number => Some(bytes),
         _ => None,
@@ -126,7 +155,7 @@ pub(super) fn all_bytes(message: &[u8], number: i32) -> impl Iterator<Item = &[u
 }
 
 /// Returns the integers that a message has for a field, packed or not.
-pub(super) fn all_varints(message: &[u8], number: i32) -> impl Iterator<Item = u64> {
+pub fn all_varints(message: &[u8], number: i32) -> impl Iterator<Item = u64> {
     fields(message).filter(move |(found, _)| *found == number).flat_map(|(_, raw)| {
         let (single, mut packed) = match raw {
             Raw::Varint(value) => (Some(value), &[][..]),
@@ -137,11 +166,12 @@ pub(super) fn all_varints(message: &[u8], number: i32) -> impl Iterator<Item = u
     })
 }
 
-pub(super) fn last_varint(message: &[u8], number: i32) -> Option<u64> {
+/// Returns the integer that counts for a field that is not repeated.
+pub fn last_varint(message: &[u8], number: i32) -> Option<u64> {
     all_varints(message, number).last()
 }
 
 /// Returns true if a boolean field of a message is set to true.
-pub(super) fn flag(message: &[u8], number: i32) -> bool {
+pub fn flag(message: &[u8], number: i32) -> bool {
     last_varint(message, number).is_some_and(|value| value != 0)
 }
