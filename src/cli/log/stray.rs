@@ -2,7 +2,7 @@
 //! partition of an existing topic. Works on the data directory of a stopped node, and deletes nothing.
 
 use super::batch_reader::{BatchReader, Next};
-use super::data_dir::{lock, properties, sync_dir, topics};
+use super::data_dir::{lock, properties, sync_dir, topics, write_file};
 use super::node_directories::NodeDirectories;
 use super::verify::{ended_cleanly, missing_segments};
 use crate::dry_run::DryRun;
@@ -375,11 +375,7 @@ fn adopt_records(directory: &Path, stray: &str, target: &str, id: TopicId, dry_r
     for entry in fs::read_dir(&source)? {
         File::open(entry?.path())?.sync_all()?;
     }
-    let (new, file) = (source.join("partition.metadata.tmp"), source.join("partition.metadata"));
-    fs::write(&new, partition_metadata::encode(id))?;
-    File::open(&new)?.sync_all()?;
-    fs::rename(new, file)?;
-    sync_dir(&source)?;
+    write_file(&source.join("partition.metadata"), partition_metadata::encode(id).as_bytes())?;
     fs::rename(&source, &place)?;
     sync_dir(directory)?;
     Ok(adopted)

@@ -3,6 +3,7 @@
 
 use super::host::Host;
 use crate::dry_run::DryRun;
+use crate::log::data_dir::write_file;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -109,10 +110,8 @@ fn write_record(host: &Host, record: &[Change]) -> Result<(), String> {
         if record.is_empty() {
             return fs::remove_file(&file);
         }
-        let temporary = file.with_extension("new");
         file.parent().map_or(Ok(()), fs::create_dir_all)?;
-        fs::write(&temporary, serde_json::to_vec_pretty(record)?)?;
-        fs::rename(&temporary, &file)
+        write_file(&file, &serde_json::to_vec_pretty(record)?)
     };
     write().map_err(|cause| format!("cannot write {}: {}", file.display(), explained(&cause)))
 }
