@@ -5,9 +5,6 @@ use super::Event;
 use super::transaction::Transaction;
 use crate::schema::Registry;
 use crate::topic;
-use apache_avro::Schema;
-use apache_avro::types::Value as AvroValue;
-use apache_avro::writer::datum::GenericDatumWriter;
 use bytes::Bytes;
 use coreline_client::group_member::{GroupMember, RESPONSE_TIMEOUT};
 use coreline_client::group_reader::{GroupOptions, GroupReader, SESSION_TIMEOUT_MS};
@@ -23,7 +20,9 @@ use coreline_connection::{
 };
 use coreline_formats::ids::mix;
 use coreline_formats::protocol::share::AcknowledgeType;
-use serde_json::json;
+use coreline_registry::SchemaType;
+use coreline_registry::formats::Parsed;
+use serde_json::{Value, json};
 use std::sync::mpsc::Sender;
 use std::thread::sleep;
 use std::time::Duration;
@@ -143,15 +142,9 @@ impl Order {
         Self { number, customer, product, pieces, cents: i64::from(price) * i64::from(pieces) }
     }
 
-    fn avro(&self) -> AvroValue {
-        let field = |name: &str, value: AvroValue| (name.to_owned(), value);
-        AvroValue::Record(vec![
-            field("number", AvroValue::Long(self.number as i64)),
-            field("customer", AvroValue::String(self.customer.clone())),
-            field("product", AvroValue::String(self.product.to_owned())),
-            field("pieces", AvroValue::Int(self.pieces)),
-            field("cents", AvroValue::Long(self.cents)),
-        ])
+    fn to_json(&self) -> Value {
+        let Self { number, customer, product, pieces, cents } = self;
+        json!({ "number": number, "customer": customer, "product": product, "pieces": pieces, "cents": cents })
     }
 
     fn payment(&self) -> String {
@@ -183,11 +176,10 @@ fn send(
 /// Customers order, and most of them pay.
 fn sell(address: &str, (order_schema, payment_schema): (i32, i32)) -> Result<(), String> {
     let mut client = Client::connect(address, options("checkout"))?;
-    let schema = Schema::parse_str(ORDER).map_err(|error| error.to_string())?;
-    let writer = GenericDatumWriter::builder(&schema).build().map_err(|error| error.to_string())?;
+    let schema = Parsed::parse(SchemaType::Avro, ORDER, &[]).map_err(|error| error.to_string())?;
     for number in 1_u64.. {
         let order = Order::new(number);
-        let data = writer.write_value_to_vec(order.avro()).map_err(|error| error.to_string())?;
+        let data = schema.encode(&order.to_json())?;
         send(&mut client, ORDERS, &order.customer, with_schema(order_schema, &data), Vec::new())?;
         let text = |text: &'static str| Some(Bytes::from_static(text.as_bytes()));
         match number % 25 {
@@ -270,15 +262,28 @@ fn send_parcels(address: &str) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use apache_avro::Schema;
+    use apache_avro::types::Value as AvroValue;
+    use apache_avro::writer::datum::GenericDatumWriter;
 
     #[test]
     fn orders_have_their_schema() {
         let schema = Schema::parse_str(ORDER).expect("a valid schema");
         let writer = GenericDatumWriter::builder(&schema).build().expect("a writer");
+        let ours = Parsed::parse(SchemaType::Avro, ORDER, &[]).expect("a valid schema");
+        let field = |name: &str, value: AvroValue| (name.to_owned(), value);
         for number in 0..1000 {
             let order = Order::new(number);
             assert!((1..=3).contains(&order.pieces) && order.cents >= 450, "{number}");
-            assert!(writer.write_value_to_vec(order.avro()).is_ok(), "{number}");
+            let record = AvroValue::Record(vec![
+                field("number", AvroValue::Long(order.number as i64)),
+                field("customer", AvroValue::String(order.customer.clone())),
+                field("product", AvroValue::String(order.product.to_owned())),
+                field("pieces", AvroValue::Int(order.pieces)),
+                field("cents", AvroValue::Long(order.cents)),
+            ]);
+            let expected = writer.write_value_to_vec(record).expect("it fits the schema");
+            assert_eq!(ours.encode(&order.to_json()), Ok(expected), "{number}");
         }
         assert_eq!(*with_schema(258, b"x"), [0, 0, 0, 1, 2, b'x']);
     }
