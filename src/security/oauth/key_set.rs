@@ -8,7 +8,7 @@
 use super::signed_token::SignedToken;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use coreline_formats::text::decode;
+use coreline_formats::text;
 use ring::signature::{
     ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, ED25519, RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_2048_8192_SHA384,
     RSA_PKCS1_2048_8192_SHA512, RSA_PSS_2048_8192_SHA256, RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512,
@@ -70,8 +70,8 @@ impl KeySet {
     /// The text has another form.
     pub fn parse(bytes: &[u8]) -> Result<Self, String> {
         let invalid = |why: String| format!("expected a JSON Web Key Set: {why}");
-        let text = decode(bytes).map_err(|error| invalid(error.to_string()))?;
-        let written: WrittenSet = serde_json::from_str(&text).map_err(|error| invalid(error.to_string()))?;
+        let json = text::decode(bytes).map_err(|error| invalid(error.to_string()))?;
+        let written: WrittenSet = serde_json::from_str(&json).map_err(|error| invalid(error.to_string()))?;
         let keys = written.keys.into_iter().filter_map(|key| Key::read(serde_json::from_value(key).ok()?));
         Ok(Self(keys.collect()))
     }
