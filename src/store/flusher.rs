@@ -2,17 +2,13 @@
 //! them [written](crate::segments).
 
 use crate::common::Common;
-use crate::corrupt_replicas::Damage;
-use crate::flush_queue::FlushScheduler;
 use crate::flush_queue::queue::Limit;
-use crate::lifecycle::{Lifecycle, RETRY_AFTER};
-use crate::partition::truncation_lock::Turns;
+use crate::lifecycle::RETRY_AFTER;
 use crate::partition::{Partition, Phase};
 use crate::recovery::Loader;
-use crate::segment_locks::SegmentLocks;
-use crate::segments::SegmentWriter;
+use crate::storage::Storage;
 use crate::types::Role;
-use coreline_io::{IoError, IoErrorKind, Runtime};
+use coreline_io::{IoError, IoErrorKind};
 use futures_util::future::{Either, select};
 use futures_util::{StreamExt, stream};
 use std::io;
@@ -30,61 +26,39 @@ pub(crate) type FailedFlush = (Rc<Partition>, Rc<IoError>);
 
 /// Runs the background flushes of a shard.
 pub(crate) struct Flusher {
-    rt: Runtime,
-    lifecycle: Rc<Lifecycle>,
-    turns: Rc<Turns>,
-    damage: Rc<Damage>,
-    flush_queue: Rc<FlushScheduler>,
-    locks: Rc<SegmentLocks>,
-    segments: Rc<SegmentWriter>,
+    common: Rc<Common>,
+    storage: Rc<Storage>,
     loader: Rc<Loader>,
 }
 
 impl Flusher {
-    pub(crate) fn new(
-        common: &Common,
-        turns: &Rc<Turns>,
-        damage: &Rc<Damage>,
-        flush_queue: &Rc<FlushScheduler>,
-        locks: &Rc<SegmentLocks>,
-        segments: &Rc<SegmentWriter>,
-        loader: &Rc<Loader>,
-    ) -> Rc<Self> {
-        Rc::new(Self {
-            rt: common.rt.clone(),
-            lifecycle: Rc::clone(&common.lifecycle),
-            turns: Rc::clone(turns),
-            damage: Rc::clone(damage),
-            flush_queue: Rc::clone(flush_queue),
-            locks: Rc::clone(locks),
-            segments: Rc::clone(segments),
-            loader: Rc::clone(loader),
-        })
+    pub(crate) fn new(common: &Rc<Common>, storage: &Rc<Storage>, loader: &Rc<Loader>) -> Rc<Self> {
+        Rc::new(Self { common: Rc::clone(common), storage: Rc::clone(storage), loader: Rc::clone(loader) })
     }
 
     /// Runs one flusher task. Returns when the store has stopped.
     pub(crate) async fn run(self: Rc<Self>) {
-        while self.lifecycle.is_running() {
-            let woken = self.flush_queue.wakeup().notified();
-            let hurry = self.flush_queue.is_urgent();
-            let round = self.flush_queue.begin_round(hurry);
+        while self.common.lifecycle.is_running() {
+            let woken = self.storage.flush_queue.wakeup().notified();
+            let hurry = self.storage.flush_queue.is_urgent();
+            let round = self.storage.flush_queue.begin_round(hurry);
             if round.is_empty() {
                 woken.await;
                 continue;
             }
 
-            let begun = self.rt.now();
+            let begun = self.common.rt.now();
             let failed = self.flush_round(round).await;
-            self.flush_queue.end_round();
+            self.storage.flush_queue.end_round();
             if let Some((_, error)) = failed.iter().find(|(_, error)| error.kind == IoErrorKind::StorageFull) {
-                self.lifecycle.space_ran_out("segment", error);
+                self.common.lifecycle.space_ran_out("segment", error);
             }
-            self.lifecycle.progressed();
+            self.common.lifecycle.progressed();
             if !failed.is_empty() {
-                self.rt.sleep(RETRY_AFTER).await;
-                failed.iter().for_each(|(partition, _)| self.flush_queue.push(partition));
+                self.common.rt.sleep(RETRY_AFTER).await;
+                failed.iter().for_each(|(partition, _)| self.storage.flush_queue.push(partition));
             } else if !hurry {
-                self.flush_queue.pause(self.rt.now().since(begun)).await;
+                self.storage.flush_queue.pause(self.common.rt.now().since(begun)).await;
             }
         }
     }
@@ -110,16 +84,16 @@ impl Flusher {
                 None => alone.push(partition),
             }
         }
-        let results = self.segments.flush_locked(&taken).await;
+        let results = self.storage.segments.flush_locked(&taken).await;
         for partition in &taken {
             partition.with(|log| log.assert_invariants());
-            self.locks.unlock(partition);
+            self.storage.locks.unlock(partition);
         }
         let mut failed: Vec<FailedFlush> =
             taken.into_iter().zip(results).filter_map(|(p, r)| Some((p, r.err()?))).collect();
         for partition in alone {
             let flushed = match self.unless_set_aside(&partition, self.loader.load_to_flush(&partition)).await {
-                Some(Ok(true)) => self.segments.write_out(&partition, Limit::Committed, true).await,
+                Some(Ok(true)) => self.storage.segments.write_out(&partition, Limit::Committed, true).await,
                 Some(Ok(false)) | None => Ok(()),
                 Some(Err(error)) => Err(error),
             };
@@ -137,7 +111,10 @@ impl Flusher {
     async fn unless_set_aside<T>(&self, partition: &Partition, load: impl Future<Output = T>) -> Option<T> {
         let is_loading = || partition.with_phase(|phase| matches!(phase, Phase::Loading(_)));
         let set_aside = async {
-            while !(self.damage.is_given_up(partition.id) && self.turns.has_turn(partition.id) && is_loading()) {
+            while !(self.storage.damage.is_given_up(partition.id)
+                && self.common.turns.has_turn(partition.id)
+                && is_loading())
+            {
                 partition.changed.notified().await;
             }
         };

@@ -9,12 +9,12 @@
 
 use crate::common::Common;
 use crate::journal::Journal;
-use crate::lifecycle::{DISK_FULL_CODE, Lifecycle};
+use crate::lifecycle::DISK_FULL_CODE;
 use crate::shared::shared_disk::Space;
 use crate::types::{AppendError, StoreOptions};
 use coreline_formats::protocol::topic_name::{AUDIT_TOPIC, OFFSETS_TOPIC, STATE_TOPIC};
 use coreline_io::sync::Notify;
-use coreline_io::{Runtime, within};
+use coreline_io::within;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -28,20 +28,16 @@ const SMALL_COPY_BYTES: u64 = 1 << 20;
 
 /// Measures the free space for one store.
 pub(crate) struct FreeSpace {
-    rt: Runtime,
-    options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle>,
+    common: Rc<Common>,
     journal: Rc<Journal>,
     bytes_until_due: Cell<u64>,
     due: Notify,
 }
 
 impl FreeSpace {
-    pub(crate) fn new(common: &Common, journal: &Rc<Journal>) -> Rc<Self> {
+    pub(crate) fn new(common: &Rc<Common>, journal: &Rc<Journal>) -> Rc<Self> {
         Rc::new(Self {
-            rt: common.rt.clone(),
-            options: Rc::clone(&common.options),
-            lifecycle: Rc::clone(&common.lifecycle),
+            common: Rc::clone(common),
             journal: Rc::clone(journal),
             bytes_until_due: Cell::new(u64::MAX),
             due: Notify::default(),
@@ -51,7 +47,7 @@ impl FreeSpace {
     /// Fails if the disk has reached `limit`, unless the topic is internal.
     #[inline]
     pub(crate) fn admit(&self, topic: &str, limit: Space) -> Result<(), AppendError> {
-        if self.options.disk.space() < limit || [OFFSETS_TOPIC, STATE_TOPIC, AUDIT_TOPIC].contains(&topic) {
+        if self.common.options.disk.space() < limit || [OFFSETS_TOPIC, STATE_TOPIC, AUDIT_TOPIC].contains(&topic) {
             return Ok(());
         }
         Err(AppendError::new(
@@ -71,20 +67,21 @@ impl FreeSpace {
     /// Counts bytes that the cleaner has `written` to a segment of this `size`. Fails if that must not grow further.
     pub(crate) fn admit_copy(&self, written: usize, size: u64) -> Result<(), &'static str> {
         self.appended(written);
-        let fits = size <= SMALL_COPY_BYTES || self.options.disk.space() < Space::BelowHalf;
+        let fits = size <= SMALL_COPY_BYTES || self.common.options.disk.space() < Space::BelowHalf;
         fits.then_some(()).ok_or("the disk has too little free space for the compacted copy of a segment")
     }
 
     /// Measures until the store stops. `reserve_of` returns the reserve of a disk of that size.
     pub(crate) async fn run(self: Rc<Self>, reserve_of: impl Fn(u64) -> u64) {
-        let (StoreOptions { disk, data_dir, .. }, mut own) = (&*self.options, 0);
+        let (StoreOptions { disk, data_dir, .. }, mut own) = (&*self.common.options, 0);
         disk.add_store();
-        while self.lifecycle.is_running() {
+        while self.common.lifecycle.is_running() {
             let unflushed = self.journal.pending().unflushed() as u64;
             let owed = disk.update_unflushed(std::mem::replace(&mut own, unflushed), unflushed);
             // A file system that does not tell its space has no reserve.
-            let reserve = self.rt.total_bytes(data_dir).await.ok().filter(|size| *size > 0).map_or(0, &reserve_of);
-            let free = self.rt.free_bytes(data_dir).await.unwrap_or(u64::MAX).saturating_sub(owed);
+            let reserve =
+                self.common.rt.total_bytes(data_dir).await.ok().filter(|size| *size > 0).map_or(0, &reserve_of);
+            let free = self.common.rt.free_bytes(data_dir).await.unwrap_or(u64::MAX).saturating_sub(owed);
             let (before, directory) = (disk.space(), data_dir.display());
             let space = judge(free, reserve, before);
             disk.set_space(space);
@@ -100,7 +97,7 @@ impl FreeSpace {
             // A record may take space in the journal and in its segment, and all stores may be as busy as this one.
             self.bytes_until_due.set((free.saturating_sub(reserve) / (4 * disk.stores())).max(BYTES_BETWEEN_MIN));
             let interval = if space == Space::Enough { INTERVAL } else { INTERVAL_BELOW_RESERVE };
-            within(&self.rt, interval, self.due.notified()).await;
+            within(&self.common.rt, interval, self.due.notified()).await;
         }
     }
 }

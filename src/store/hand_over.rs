@@ -20,30 +20,20 @@
 //! A restart may also find a partition on another shard than before, without a hand-over: other brokers got the replica
 //! while the node was down, and gave it back. The first shard then [writes the same entry](crate::LogStore::disown).
 
-use crate::cache::BatchCache;
-use crate::checkpoints::high_watermarks::HighWatermarks;
-use crate::checkpoints::segment_lists::SegmentLists;
 use crate::checkpoints::states::Invalidated;
-use crate::cleaner_queue::CleanerQueue;
 use crate::commit::Committer;
 use crate::common::Common;
-use crate::corrupt_replicas::Damage;
-use crate::files::PartitionFiles;
-use crate::flush_queue::FlushScheduler;
-use crate::journal::Journal;
-use crate::lifecycle::{Lifecycle, storage_full};
+use crate::lifecycle::storage_full;
 use crate::partition::carried_state::Handed;
-use crate::partition::map::Partitions;
-use crate::partition::truncation_lock::{Turn, Turns};
+use crate::partition::truncation_lock::Turn;
 use crate::partition::{Log, Partition, Phase};
 use crate::recovery::Loader;
-use crate::segment_locks::SegmentLocks;
-use crate::segments::SegmentWriter;
+use crate::storage::Storage;
 use crate::types::{Offer, Role, StoreError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::partition_state::segment_list::SegmentList;
-use coreline_io::{IoResult, Runtime, TaskGroup};
+use coreline_io::{IoResult, TaskGroup};
 use futures_util::{StreamExt, stream};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -78,20 +68,8 @@ pub struct Departed {
 
 /// Hands partitions over to other shards of the node, and takes over what they send.
 pub(crate) struct HandOver {
-    rt: Runtime,
-    lifecycle: Rc<Lifecycle>,
-    partitions: Rc<Partitions>,
-    turns: Rc<Turns>,
-    damage: Rc<Damage>,
-    cleaner_queue: Rc<CleanerQueue>,
-    cache: Rc<BatchCache>,
-    journal: Rc<Journal>,
-    high_watermarks: Rc<HighWatermarks>,
-    lists: Rc<SegmentLists>,
-    files: Rc<PartitionFiles>,
-    flush_queue: Rc<FlushScheduler>,
-    locks: Rc<SegmentLocks>,
-    segments: Rc<SegmentWriter>,
+    common: Rc<Common>,
+    storage: Rc<Storage>,
     commits: Rc<Committer>,
     loader: Rc<Loader>,
     /// Replicas that may arrive or come back, until their move is over.
@@ -99,38 +77,15 @@ pub(crate) struct HandOver {
 }
 
 impl HandOver {
-    #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
     pub(crate) fn new(
-        common: &Common,
-        turns: &Rc<Turns>,
-        damage: &Rc<Damage>,
-        cleaner_queue: &Rc<CleanerQueue>,
-        cache: &Rc<BatchCache>,
-        journal: &Rc<Journal>,
-        high_watermarks: &Rc<HighWatermarks>,
-        lists: &Rc<SegmentLists>,
-        files: &Rc<PartitionFiles>,
-        flush_queue: &Rc<FlushScheduler>,
-        locks: &Rc<SegmentLocks>,
-        segments: &Rc<SegmentWriter>,
+        common: &Rc<Common>,
+        storage: &Rc<Storage>,
         commits: &Rc<Committer>,
         loader: &Rc<Loader>,
     ) -> Rc<Self> {
         Rc::new(Self {
-            rt: common.rt.clone(),
-            lifecycle: Rc::clone(&common.lifecycle),
-            partitions: Rc::clone(&common.partitions),
-            turns: Rc::clone(turns),
-            damage: Rc::clone(damage),
-            cleaner_queue: Rc::clone(cleaner_queue),
-            cache: Rc::clone(cache),
-            journal: Rc::clone(journal),
-            high_watermarks: Rc::clone(high_watermarks),
-            lists: Rc::clone(lists),
-            files: Rc::clone(files),
-            flush_queue: Rc::clone(flush_queue),
-            locks: Rc::clone(locks),
-            segments: Rc::clone(segments),
+            common: Rc::clone(common),
+            storage: Rc::clone(storage),
             commits: Rc::clone(commits),
             loader: Rc::clone(loader),
             expected_replicas: RefCell::default(),
@@ -139,7 +94,7 @@ impl HandOver {
 
     /// See [`crate::LogStore::withdraw`].
     pub(crate) fn withdraw(&self, id: PartitionId) -> Option<Withdrawn> {
-        let partition = self.partitions.get_active(id)?;
+        let partition = self.common.partitions.get_active(id)?;
         partition.leaving.set(true);
         Some(Withdrawn(partition))
     }
@@ -150,20 +105,20 @@ impl HandOver {
         partition.leaving.set(false);
         if partition.spec.borrow().config.compacted {
             // The cleaner may have skipped the partition while it was hidden.
-            self.cleaner_queue.try_again(partition.id);
+            self.storage.cleaner_queue.try_again(partition.id);
         }
         partition.changed.notify_all();
-        self.lifecycle.progressed();
+        self.common.lifecycle.progressed();
     }
 
     /// See [`crate::LogStore::is_handed_over`].
     pub(crate) async fn is_handed_over(&self, id: PartitionId) -> bool {
         loop {
-            let progress = self.lifecycle.next_progress();
-            match self.partitions.get(id) {
+            let progress = self.common.lifecycle.next_progress();
+            match self.common.partitions.get(id) {
                 Some(here) if here.leaving.get() => progress.await,
                 Some(_) => return false,
-                None => return self.partitions.has_left(id),
+                None => return self.common.partitions.has_left(id),
             }
         }
     }
@@ -181,10 +136,10 @@ impl HandOver {
         let context = || StoreError::io(format!("hand {} over", partition.dir_name()));
         let _turn = self.settle_replica(partition).await?;
         // The partition takes no requests until this is done.
-        let _waiting = self.flush_queue.suspend_pacing();
+        let _waiting = self.storage.flush_queue.suspend_pacing();
         // A swap of compacted segments must end first. If it waits for disk space, which may never come, the move
         // fails, because the partition's clients are waiting.
-        self.locks.wait_for_swap(partition).await.map_err(context())?;
+        self.storage.locks.wait_for_swap(partition).await.map_err(context())?;
         // Loading makes unsynced files of the last process durable and adds records that only its journal has.
         let loaded = self.loader.load(partition).await;
         loaded.map_err(|error| StoreError::Corrupt(error.message))?;
@@ -205,38 +160,38 @@ impl HandOver {
         }
         // Commits stay blocked, but the segments are unlocked while this waits for the journal: the journal may wait
         // for a flush of this partition. That flush finds nothing to do.
-        self.locks.unlock(partition);
+        self.storage.locks.unlock(partition);
         let invalidated = self.commits.journal_deletion(partition.id).await.map_err(|code| {
             self.commits.resume_commits(partition);
             StoreError::Refused(code)
         })?;
-        self.locks.lock(partition).await;
+        self.storage.locks.lock(partition).await;
         partition.with(refuse);
         let spec = partition.spec.borrow().clone();
         // Without a list, that of an earlier replica could count.
         let empty = || SegmentList { epoch: Some(spec.leader_epoch), ..SegmentList::default() };
-        let segments = self.lists.current_list(partition).or_else(|| (spec.role != Role::Alone).then(empty));
+        let segments = self.storage.lists.current_list(partition).or_else(|| (spec.role != Role::Alone).then(empty));
         let (runs, mut departed) = partition.with_phase(|phase| match std::mem::replace(phase, Phase::Deleted) {
             Phase::Ready(log) => {
                 let mut log = log.into_log();
                 log.refuse_acks_all(ErrorCode::NotLeaderOrFollower, "the partition is moving to another core");
                 let (runs, version) = (log.take_runs(), log.segments.version());
-                let handed = Handed::of(*log, &spec, segments, self.cleaner_queue.request_of(partition.id));
+                let handed = Handed::of(*log, &spec, segments, self.storage.cleaner_queue.request_of(partition.id));
                 Ok((runs, Departed { partition: Rc::clone(partition), handed, invalidated, version }))
             }
             _ => Err(StoreError::Stopped),
         })?;
-        self.cache.free_runs(runs);
+        self.storage.cache.free_runs(runs);
         // In case the partition comes back: its next load here uses this state.
         self.expect(partition.id, departed.handed.clone());
-        self.journal.release_all(partition.id);
-        self.files.forget_dir(&self.files.dir(partition));
+        self.storage.journal.release_all(partition.id);
+        self.storage.files.forget_dir(&self.storage.files.dir(partition));
         partition.changed.notify_all();
-        self.cleaner_queue.has_left(partition.id).await;
-        self.partitions.has_departed(Rc::clone(partition));
+        self.storage.cleaner_queue.has_left(partition.id).await;
+        self.common.partitions.has_departed(Rc::clone(partition));
         // Not earlier: until now, a write of the lists took the partition for one of this shard.
-        departed.handed.list_generation = self.lists.generation();
-        self.lifecycle.progressed();
+        departed.handed.list_generation = self.storage.lists.generation();
+        self.common.lifecycle.progressed();
         Ok(departed)
     }
 
@@ -246,10 +201,13 @@ impl HandOver {
             return Ok(None);
         }
         // No wait: whoever has the turn may need records that this partition no longer takes.
-        let turn =
-            self.turns.try_turn(partition.id).ok_or(StoreError::Unsettled("it is being aligned with its leader"))?;
+        let turn = self
+            .common
+            .turns
+            .try_turn(partition.id)
+            .ok_or(StoreError::Unsettled("it is being aligned with its leader"))?;
         self.check_settled(partition)?;
-        if !self.lists.write_if_reset(partition.id).await {
+        if !self.storage.lists.write_if_reset(partition.id).await {
             return Err(StoreError::Unsettled("the disk has no space to record that it was recreated"));
         }
         Ok(Some(turn))
@@ -257,7 +215,7 @@ impl HandOver {
 
     /// Fails if the next load, on any shard, would not know something that matters to the other replicas.
     fn check_settled(&self, partition: &Partition) -> Result<(), StoreError> {
-        if self.damage.is_suspect(partition.id) {
+        if self.storage.damage.is_suspect(partition.id) {
             return Err(StoreError::Unsettled("its files may be corrupt"));
         }
         let has_retracted = |log: &mut Log| log.replica.as_ref().is_some_and(|replica| replica.has_retracted());
@@ -274,12 +232,12 @@ impl HandOver {
     async fn all_committed(&self, partition: &Rc<Partition>) -> Result<(), StoreError> {
         loop {
             let changed = partition.changed.notified();
-            if !self.lifecycle.is_open() {
+            if !self.common.lifecycle.is_open() {
                 return Err(StoreError::Stopped);
             }
             let waits = !partition.pending_appends.is_empty();
             match partition.with(|log| log.has_uncommitted()) {
-                _ if waits => self.rt.sleep(POLL_INTERVAL).await,
+                _ if waits => self.common.rt.sleep(POLL_INTERVAL).await,
                 Some(true) => changed.await,
                 _ if self.commits.moves_log_start(partition.id) => changed.await,
                 _ => return Ok(()),
@@ -294,30 +252,34 @@ impl HandOver {
             return Ok(());
         }
         if let Some(base) = partition.with(|log| log.complete()).flatten() {
-            self.segments.complete_files(partition, base).await?;
+            self.storage.segments.complete_files(partition, base).await?;
         }
         // Writes the producer snapshot, and the log start if it was journaled after the flush.
-        self.segments.sync_segments(partition).await?;
+        self.storage.segments.sync_segments(partition).await?;
         // The journal's copy is not needed any more. Release it, so that nobody waits for its file.
-        self.segments.release_synced(&[partition], false).await
+        self.storage.segments.release_synced(&[partition], false).await
     }
 
     /// See [`crate::LogStore::move_is_over`].
     pub(crate) fn move_is_over(&self, id: PartitionId) {
-        self.partitions.take_departed(id);
-        self.partitions.take_arriving(id);
+        self.common.partitions.take_departed(id);
+        self.common.partitions.take_arriving(id);
         if !self.expected_replicas.borrow_mut().remove(&id) {
             return;
         }
         // The checkpoint of the new shard must name the replica, and that of the old one must not any more.
-        self.high_watermarks.note_change();
-        if self.partitions.contains(id) {
+        self.storage.high_watermarks.note_change();
+        if self.common.partitions.contains(id) {
             // The old shard's next file lacks the list, and a third one may have that of an earlier replica.
-            let lists = Rc::clone(&self.lists);
-            drop(self.rt.spawn(TaskGroup::Background, "list a moved replica", async move { lists.write().await }));
+            let lists = Rc::clone(&self.storage.lists);
+            drop(self.common.rt.spawn(
+                TaskGroup::Background,
+                "list a moved replica",
+                async move { lists.write().await },
+            ));
         } else {
-            self.high_watermarks.take(id);
-            self.lists.is_loaded(id);
+            self.storage.high_watermarks.take(id);
+            self.storage.lists.is_loaded(id);
         }
     }
 
@@ -326,7 +288,7 @@ impl HandOver {
         let entries = ids.into_iter().map(|partition| self.commits.journal_deletion(partition));
         let mut journaled = stream::iter(entries).buffer_unordered(DISOWNED_AT_ONCE);
         while let Some(result) = journaled.next().await {
-            if result.is_err() && self.lifecycle.disk_was_full_recently() {
+            if result.is_err() && self.common.lifecycle.disk_was_full_recently() {
                 return Err(StoreError::io("note which partitions other cores have now")(storage_full()));
             }
             result.map_err(|_| StoreError::Stopped)?;
@@ -336,14 +298,14 @@ impl HandOver {
 
     /// See [`crate::LogStore::expect`].
     pub(crate) fn expect(&self, id: PartitionId, handed: Handed) {
-        self.lists.insert(id, handed.segments());
-        self.lists.has_seen(handed.list_generation);
+        self.storage.lists.insert(id, handed.segments());
+        self.storage.lists.has_seen(handed.list_generation);
         if let Some(high_watermark) = handed.high_watermark() {
             // All its records are synced, so no earlier limit of the proof applies.
-            self.high_watermarks.take(id);
-            self.high_watermarks.keep(id, high_watermark);
+            self.storage.high_watermarks.take(id);
+            self.storage.high_watermarks.keep(id, high_watermark);
             self.expected_replicas.borrow_mut().insert(id);
         }
-        self.partitions.arrives(id, handed);
+        self.common.partitions.arrives(id, handed);
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! [`LogStore`] is a facade over parts that own their data. A part holds handles only to parts that come earlier in this table, so
 //! calls go one way. Where a lower part needs work from a higher one, it adds to a queue (`flush_queue`, `cleaner_queue`,
-//! `corrupt_replicas`) or sends a notification (`lifecycle`). `api/open.rs` builds the parts.
+//! `corrupt_replicas`) or sends a notification (`lifecycle`). The parts share layer 1 through `Common`, and
+//! those from layer 5 on share layers 2 to 4 through `Storage`. `api/open.rs` builds the parts.
 //!
 //! | layer | module | main types | purpose |
 //! | --- | --- | --- | --- |
@@ -12,7 +13,8 @@
 //! | 1 | `partition` | `Partitions`, `Log`, `Turns` | the state of each log in memory; no I/O |
 //! | 1 | `producer_lifetime` | | when producers expire whose batches are replayed or copied |
 //! | 1 | `read_budget` | `ReadBudget` | shares the disk between commits and bulk reads |
-//! | 1 | `lifecycle`, `common` | `Lifecycle` | open, closing or stopped; failed writes and a full disk |
+//! | 1 | `lifecycle` | `Lifecycle` | open, closing or stopped; failed writes and a full disk |
+//! | 1 | `common` | `Common` | one handle to this layer |
 //! | 2 | `disk_reserve` | `Reserve` | disk space for deletions on a full disk |
 //! | 2 | `failing_partitions` | `FailingPartitions` | partitions on which compaction, retention or readers are stuck |
 //! | 2 | `corrupt_replicas` | `Damage` | reports of corrupt replicas and failed reads |
@@ -27,6 +29,7 @@
 //! | 4 | `indexes` | `Indexes` | reads, verifies and rebuilds indexes |
 //! | 4 | `removals` | `Removals` | removes the files of deleted segments |
 //! | 4 | `segments` | `SegmentWriter` | writes batches to segments; seals segments |
+//! | 4 | `storage` | `Storage` | one handle to layers 2 to 4 |
 //! | 5 | `commit` | `Committer` | group commits and direct writes |
 //! | 6 | `recovery` | `Loader`, `RefusedRecords` | reads the journal at startup; loads partitions |
 //! | 7 | `flusher` | `Flusher` | the tasks that flush |
@@ -80,6 +83,7 @@ mod segment_locks;
 mod segments;
 mod shared;
 mod shutdown;
+mod storage;
 mod truncation;
 mod types;
 mod verification;
@@ -88,40 +92,21 @@ mod verification;
 mod tests;
 
 use crate::append::Appender;
-use crate::cache::BatchCache;
-use crate::checkpoints::high_watermarks::HighWatermarks;
-use crate::checkpoints::segment_lists::SegmentLists;
-use crate::checkpoints::states::StateCheckpoints;
-use crate::cleaner_queue::CleanerQueue;
 use crate::commit::Committer;
+use crate::common::Common;
 use crate::compaction::Compactor;
-use crate::corrupt_replicas::Damage;
-use crate::counters::Counters;
 use crate::deletion::Deletion;
-use crate::disk_reserve::Reserve;
-use crate::files::PartitionFiles;
-use crate::files::directories::Directories;
-use crate::flush_queue::FlushScheduler;
 #[cfg(test)]
 use crate::flusher::Flusher;
 use crate::hand_over::HandOver;
-#[cfg(test)]
-use crate::indexes::Indexes;
-use crate::journal::Journal;
-use crate::lifecycle::Lifecycle;
-use crate::partition::map::Partitions;
-use crate::partition_load::Activity;
 use crate::reads::Reader;
 use crate::recovery::Loader;
 use crate::recovery::journal_contents::JournalContents;
 use crate::recovery::refused_partitions::RefusedRecords;
 use crate::replicas::Replicas;
 use crate::retention::Retention;
-#[cfg(test)]
-use crate::segment_locks::SegmentLocks;
-#[cfg(test)]
-use crate::segments::SegmentWriter;
 use crate::shutdown::Shutdown;
+use crate::storage::Storage;
 use crate::truncation::Truncation;
 use crate::verification::Verifier;
 
@@ -131,7 +116,6 @@ pub use api::log::{PartitionLog, Routed, Routes};
 pub use api::metrics::{LogFacts, LogsById, Survey};
 pub use api::outlook::Outlook;
 pub use api::relocation::{FlushedSegment, FlushedSegments};
-use coreline_io::Runtime;
 pub use file_names::DELETED_FILE_SUFFIX;
 pub use hand_over::{Departed, Withdrawn};
 pub use partition::carried_state::Handed;
@@ -151,23 +135,8 @@ pub use verification::{Verified, VerifyFrom};
 
 /// The partitions of one shard and their journal. Owned by the shard, and lives as long as the shard.
 pub struct LogStore {
-    rt: Runtime,
-    options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle>,
-    partitions: Rc<Partitions>,
-    counters: Rc<Counters>,
-    activity: Rc<Activity>,
-    reserve: Rc<Reserve>,
-    damage: Rc<Damage>,
-    cleaner_queue: Rc<CleanerQueue>,
-    cache: Rc<BatchCache>,
-    journal: Rc<Journal>,
-    high_watermarks: Rc<HighWatermarks>,
-    lists: Rc<SegmentLists>,
-    states: Rc<StateCheckpoints>,
-    files: Rc<PartitionFiles>,
-    directories: Rc<Directories>,
-    flush_queue: Rc<FlushScheduler>,
+    common: Rc<Common>,
+    storage: Rc<Storage>,
     commits: Rc<Committer>,
     contents: Rc<JournalContents>,
     refused: Rc<RefusedRecords>,
@@ -182,19 +151,13 @@ pub struct LogStore {
     replicas: Rc<Replicas>,
     moves: Rc<HandOver>,
     closer: Rc<Shutdown>,
-    // Only other parts call these in the product.
-    #[cfg(test)]
-    locks: Rc<SegmentLocks>,
-    #[cfg(test)]
-    indexes: Rc<Indexes>,
-    #[cfg(test)]
-    segments: Rc<SegmentWriter>,
+    // Only its own tasks call it in the product.
     #[cfg(test)]
     flusher: Rc<Flusher>,
 }
 
 impl std::fmt::Debug for LogStore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("LogStore").field("options", &self.options).finish_non_exhaustive()
+        f.debug_struct("LogStore").field("options", &self.common.options).finish_non_exhaustive()
     }
 }

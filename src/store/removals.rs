@@ -3,13 +3,11 @@
 use crate::common::Common;
 use crate::file_names::DELETED_FILE_SUFFIX;
 use crate::files::{PartitionFiles, PartitionPath};
-use crate::lifecycle::Lifecycle;
 use crate::partition::Partition;
-use crate::partition::map::Partitions;
 use crate::segment_locks::SegmentLocks;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::segment::{FileKind, parse_file_name};
-use coreline_io::{IoErrorKind, IoResult, Monotonic, Runtime, TaskGroup};
+use coreline_io::{IoErrorKind, IoResult, Monotonic, TaskGroup};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -23,9 +21,7 @@ const URGENT_FOR: Duration = Duration::from_secs(300);
 
 /// Renamed files that wait for their removal, and partitions that may have some from before a crash.
 pub(crate) struct Removals {
-    rt: Runtime,
-    lifecycle: Rc<Lifecycle>,
-    partitions: Rc<Partitions>,
+    common: Rc<Common>,
     files: Rc<PartitionFiles>,
     locks: Rc<SegmentLocks>,
     due: RefCell<BTreeMap<Monotonic, Vec<PartitionPath>>>,
@@ -41,11 +37,9 @@ pub(crate) struct Removals {
 }
 
 impl Removals {
-    pub(crate) fn new(common: &Common, files: &Rc<PartitionFiles>, locks: &Rc<SegmentLocks>) -> Rc<Self> {
+    pub(crate) fn new(common: &Rc<Common>, files: &Rc<PartitionFiles>, locks: &Rc<SegmentLocks>) -> Rc<Self> {
         Rc::new(Self {
-            rt: common.rt.clone(),
-            lifecycle: Rc::clone(&common.lifecycle),
-            partitions: Rc::clone(&common.partitions),
+            common: Rc::clone(common),
             files: Rc::clone(files),
             locks: Rc::clone(locks),
             due: RefCell::default(),
@@ -64,11 +58,11 @@ impl Removals {
             return;
         }
         let this = self.clone();
-        drop(self.rt.spawn(TaskGroup::Background, "sweep", async move {
+        drop(self.common.rt.spawn(TaskGroup::Background, "sweep", async move {
             while !this.unswept.borrow().is_empty() {
-                this.rt.sleep(SWEEP_AFTER).await;
+                this.common.rt.sleep(SWEEP_AFTER).await;
                 // Once the store has stopped, the directories may belong to new topics.
-                if !this.lifecycle.is_running() {
+                if !this.common.lifecycle.is_running() {
                     return;
                 }
                 this.sweep_all().await;
@@ -82,7 +76,7 @@ impl Removals {
     async fn sweep_all(self: &Rc<Self>) {
         let ids: Vec<PartitionId> = self.unswept.borrow().iter().copied().collect();
         for id in ids {
-            match self.partitions.get(id) {
+            match self.common.partitions.get(id) {
                 None => drop(self.unswept.borrow_mut().remove(&id)),
                 Some(partition) if !partition.leaving.get() && self.locks.lock(&partition).await => {
                     if let Err(error) = self.sweep(&partition).await {
@@ -92,7 +86,7 @@ impl Removals {
                 }
                 Some(_) => {}
             }
-            self.rt.sleep(Duration::from_millis(1)).await;
+            self.common.rt.sleep(Duration::from_millis(1)).await;
         }
     }
 
@@ -108,7 +102,7 @@ impl Removals {
         let entries = self.files.list(&dir).await?;
         let mut deleted = Vec::new();
         for name in entries.into_iter().map(|entry| entry.name) {
-            if !self.lifecycle.is_running() {
+            if !self.common.lifecycle.is_running() {
                 return Ok(());
             }
             if name.ends_with(DELETED_FILE_SUFFIX) {
@@ -129,13 +123,13 @@ impl Removals {
         if files.is_empty() {
             return;
         }
-        let due = self.rt.now().plus(delay);
+        let due = self.common.rt.now().plus(delay);
         self.due.borrow_mut().entry(due).or_default().extend(files);
         if self.armed.replace(true) {
             return;
         }
         let this = self.clone();
-        drop(self.rt.spawn(TaskGroup::Background, "remove deleted segments", async move {
+        drop(self.common.rt.spawn(TaskGroup::Background, "remove deleted segments", async move {
             this.remove_due_files().await;
             this.armed.set(false);
         }));
@@ -144,13 +138,13 @@ impl Removals {
     async fn remove_due_files(&self) {
         loop {
             let Some(due) = self.due.borrow().keys().next().copied() else { return };
-            let now = self.rt.now();
-            if self.lifecycle.needs_space() {
+            let now = self.common.rt.now();
+            if self.common.lifecycle.needs_space() {
                 self.urgent_until.set(now.plus(URGENT_FOR));
             }
             if now < due && now >= self.urgent_until.get() {
                 // Sleep in short steps: files that are added later may be due earlier, and do not wake this task.
-                self.rt.sleep(due.since(now).min(Duration::from_secs(1))).await;
+                self.common.rt.sleep(due.since(now).min(Duration::from_secs(1))).await;
                 continue;
             }
             let files = self.due.borrow_mut().remove(&due).unwrap_or_default();
@@ -161,7 +155,7 @@ impl Removals {
                     }
                     _ => {}
                 }
-                self.rt.yield_now().await;
+                self.common.rt.yield_now().await;
             }
         }
     }

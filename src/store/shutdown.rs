@@ -1,26 +1,18 @@
 //! Closes a store: flushes its partitions, completes their files, and marks the journal as clean.
 
-use crate::checkpoints::high_watermarks::HighWatermarks;
-use crate::checkpoints::segment_lists::SegmentLists;
-use crate::checkpoints::states::StateCheckpoints;
-use crate::cleaner_queue::CleanerQueue;
 use crate::commit::Committer;
 use crate::common::Common;
 use crate::flush_queue::queue::Limit;
 use crate::flusher::FLUSH_WORKERS;
-use crate::journal::Journal;
-use crate::lifecycle::{Lifecycle, StoreState};
+use crate::lifecycle::StoreState;
 use crate::partition::Partition;
-use crate::partition::map::Partitions;
-use crate::partition::truncation_lock::Turns;
 use crate::recovery::Loader;
 use crate::recovery::clean_shutdown::{CleanMark, write_clean};
 use crate::recovery::journal_contents::JournalContents;
-use crate::segment_locks::SegmentLocks;
-use crate::segments::SegmentWriter;
+use crate::storage::Storage;
 use crate::types::StoreError;
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::{IoResult, Monotonic, Runtime};
+use coreline_io::{IoResult, Monotonic};
 use futures_util::{StreamExt, stream};
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -33,50 +25,24 @@ const _: () = assert!(CLOSE_CONCURRENCY >= FLUSH_WORKERS);
 
 /// Closes a store.
 pub(crate) struct Shutdown {
-    rt: Runtime,
-    lifecycle: Rc<Lifecycle>,
-    partitions: Rc<Partitions>,
-    turns: Rc<Turns>,
-    cleaner_queue: Rc<CleanerQueue>,
-    journal: Rc<Journal>,
-    high_watermarks: Rc<HighWatermarks>,
-    lists: Rc<SegmentLists>,
-    states: Rc<StateCheckpoints>,
-    locks: Rc<SegmentLocks>,
-    segments: Rc<SegmentWriter>,
+    common: Rc<Common>,
+    storage: Rc<Storage>,
     commits: Rc<Committer>,
     contents: Rc<JournalContents>,
     loader: Rc<Loader>,
 }
 
 impl Shutdown {
-    #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
     pub(crate) fn new(
-        common: &Common,
-        turns: &Rc<Turns>,
-        cleaner_queue: &Rc<CleanerQueue>,
-        journal: &Rc<Journal>,
-        high_watermarks: &Rc<HighWatermarks>,
-        lists: &Rc<SegmentLists>,
-        states: &Rc<StateCheckpoints>,
-        locks: &Rc<SegmentLocks>,
-        segments: &Rc<SegmentWriter>,
+        common: &Rc<Common>,
+        storage: &Rc<Storage>,
         commits: &Rc<Committer>,
         contents: &Rc<JournalContents>,
         loader: &Rc<Loader>,
     ) -> Rc<Self> {
         Rc::new(Self {
-            rt: common.rt.clone(),
-            lifecycle: Rc::clone(&common.lifecycle),
-            partitions: Rc::clone(&common.partitions),
-            turns: Rc::clone(turns),
-            cleaner_queue: Rc::clone(cleaner_queue),
-            journal: Rc::clone(journal),
-            high_watermarks: Rc::clone(high_watermarks),
-            lists: Rc::clone(lists),
-            states: Rc::clone(states),
-            locks: Rc::clone(locks),
-            segments: Rc::clone(segments),
+            common: Rc::clone(common),
+            storage: Rc::clone(storage),
             commits: Rc::clone(commits),
             contents: Rc::clone(contents),
             loader: Rc::clone(loader),
@@ -86,12 +52,12 @@ impl Shutdown {
     /// Stops the store because the time for a clean shutdown is over. Rounds under way end early, and no other round
     /// begins.
     pub(crate) fn stop_now(&self) -> Result<(), StoreError> {
-        if self.lifecycle.state() == StoreState::Dead {
+        if self.common.lifecycle.state() == StoreState::Dead {
             return Err(StoreError::Stopped);
         }
-        self.lifecycle.stop();
-        self.lifecycle.progressed();
-        let partitions = self.journal.all_live().count();
+        self.common.lifecycle.stop();
+        self.common.lifecycle.progressed();
+        let partitions = self.storage.journal.all_live().count();
         tracing::info!(
             partitions,
             "failed to flush all partitions in time, because the disk is slow; the next startup will replay them from \
@@ -102,33 +68,33 @@ impl Shutdown {
 
     /// Closes the store. Begins no flush after `within`. Marks the journal as clean if everything was flushed.
     pub(crate) async fn close(self: &Rc<Self>, within: Option<Duration>) -> Result<(), StoreError> {
-        let deadline = within.map(|time| self.rt.now().plus(time));
-        if !self.lifecycle.is_open() {
+        let deadline = within.map(|time| self.common.rt.now().plus(time));
+        if !self.common.lifecycle.is_open() {
             return Err(StoreError::Stopped);
         }
-        self.lifecycle.begin_closing();
-        self.cleaner_queue.wake();
+        self.common.lifecycle.begin_closing();
+        self.storage.cleaner_queue.wake();
         self.wait_for_commits().await?;
         // Records of topics with `durability=written` may be acknowledged but not synced.
         self.commits.request_sync();
         self.wait_for_commits().await?;
-        self.high_watermarks.write().await;
-        self.partitions.for_each(|partition| {
+        self.storage.high_watermarks.write().await;
+        self.common.partitions.for_each(|partition| {
             partition
                 .with_unless_packed(|log| log.refuse_acks_all(ErrorCode::KafkaStorageError, "the store is stopping"));
         });
         // Usually the closing of a partition invalidates its state, and those that are not closed in time keep theirs
         // for the next startup. Without a limit all are closed, and one removal saves a note for each. A full disk may
         // have no space for notes, and the removal makes some for the flushes.
-        if within.is_none() || self.lifecycle.disk_was_full_recently() {
-            self.states.remove_all().await.map_err(StoreError::io("remove the partitions' states"))?;
+        if within.is_none() || self.common.lifecycle.disk_was_full_recently() {
+            self.storage.states.remove_all().await.map_err(StoreError::io("remove the partitions' states"))?;
         }
         let (mut result, left, full) = self.close_partitions(deadline).await;
-        if self.lifecycle.state() != StoreState::Closing {
+        if self.common.lifecycle.state() != StoreState::Closing {
             return Err(StoreError::Stopped);
         }
-        self.lists.write().await;
-        self.journal.finish();
+        self.storage.lists.write().await;
+        self.storage.journal.finish();
         if left > 0 {
             tracing::info!(
                 partitions = left,
@@ -136,15 +102,15 @@ impl Shutdown {
             );
         }
         if full > 0 {
-            self.lifecycle.note_lack_of_space();
+            self.common.lifecycle.note_lack_of_space();
             tracing::warn!(
                 partitions = full,
                 "failed to flush partitions because the disk is full; their records remain in the journal"
             );
         }
         // If the journal still holds records, some partitions could not be flushed: the next startup must read it.
-        if result.is_ok() && left == 0 && full == 0 && self.journal.all_live().next().is_none() {
-            let mark = CleanMark { lap: self.journal.last_lap(), unsettled: self.still_unsettled() };
+        if result.is_ok() && left == 0 && full == 0 && self.storage.journal.all_live().next().is_none() {
+            let mark = CleanMark { lap: self.storage.journal.last_lap(), unsettled: self.still_unsettled() };
             // Without disk space for the mark, the next startup loads partitions as after a crash.
             result = match self.write_clean_mark(mark).await {
                 Err(error) if error.is_full() => Ok(()),
@@ -155,7 +121,7 @@ impl Shutdown {
                 }
             };
         }
-        self.lifecycle.stop();
+        self.common.lifecycle.stop();
         result
     }
 
@@ -164,13 +130,13 @@ impl Shutdown {
     async fn close_partitions(self: &Rc<Self>, deadline: Option<Monotonic>) -> (Result<(), StoreError>, usize, usize) {
         // Chosen now: while a partition loads, its part of the journal is in other hands. One whose files are being cut
         // counts as loading, too.
-        let is_due = |p: &Rc<Partition>| p.is_ready() || self.contents.holds(p.id) || self.turns.has_turn(p.id);
-        let due: Vec<_> = self.partitions.all().into_iter().filter(is_due).collect();
+        let is_due = |p: &Rc<Partition>| p.is_ready() || self.contents.holds(p.id) || self.common.turns.has_turn(p.id);
+        let due: Vec<_> = self.common.partitions.all().into_iter().filter(is_due).collect();
         let (left, full) = (Cell::new(0_usize), Cell::new(0_usize));
         let close_one = |partition| {
             let (left, full) = (&left, &full);
             async move {
-                if deadline.is_some_and(|d| self.rt.now() >= d) {
+                if deadline.is_some_and(|d| self.common.rt.now() >= d) {
                     left.set(left.get() + 1);
                     return Ok(());
                 }
@@ -182,7 +148,7 @@ impl Shutdown {
                 // A partition that cannot be loaded needs no closing, once its part of the journal is in a separate
                 // file.
                 let is_refused = !partition.is_ready() && !self.contents.holds(partition.id);
-                if is_refused && self.lifecycle.state() == StoreState::Closing { Ok(()) } else { closed }
+                if is_refused && self.common.lifecycle.state() == StoreState::Closing { Ok(()) } else { closed }
             }
         };
         let mut closing = stream::iter(due.into_iter().map(close_one)).buffer_unordered(CLOSE_CONCURRENCY);
@@ -196,8 +162,8 @@ impl Shutdown {
     /// Writes the clean mark. Removes the states before, because files may be changed by hand after a clean shutdown.
     /// The next startup would remove them, too, but only after the mark, and it may be killed in between.
     async fn write_clean_mark(self: &Rc<Self>, mark: CleanMark) -> Result<(), StoreError> {
-        self.states.remove_all().await.map_err(StoreError::io("remove the partitions' states"))?;
-        write_clean(&self.rt, self.journal.dir(), mark).await
+        self.storage.states.remove_all().await.map_err(StoreError::io("remove the partitions' states"))?;
+        write_clean(&self.common.rt, self.storage.journal.dir(), mark).await
     }
 
     /// Returns the directories whose files may still hold unsynced bytes from before startup: partitions that were
@@ -207,20 +173,20 @@ impl Shutdown {
         // again.
         let settled =
             |p: &Partition| p.with(|log| log.segments.iter().all(|s| !s.has_unsettled_indexes())) == Some(true);
-        let unused = self.partitions.all().into_iter().filter(|p| !settled(p)).map(|p| p.dir_name());
+        let unused = self.common.partitions.all().into_iter().filter(|p| !settled(p)).map(|p| p.dir_name());
         unused.filter(|name| self.contents.is_unsettled(name)).collect()
     }
 
     /// Waits until no commit is in progress or queued.
     async fn wait_for_commits(&self) -> Result<(), StoreError> {
         loop {
-            let progress = self.lifecycle.next_progress();
-            if !self.lifecycle.is_running() {
+            let progress = self.common.lifecycle.next_progress();
+            if !self.common.lifecycle.is_running() {
                 return Err(StoreError::Stopped);
             }
             let has_uncommitted = |p: &Partition| p.with_unless_packed(|log| log.has_uncommitted()) == Some(true);
             let is_writing = self.commits.is_busy() || self.commits.has_work() || self.commits.is_sync_due();
-            if !is_writing && !self.partitions.any(has_uncommitted) {
+            if !is_writing && !self.common.partitions.any(has_uncommitted) {
                 return Ok(());
             }
             progress.await;
@@ -234,17 +200,17 @@ impl Shutdown {
                 if !self.loader.load_to_flush(&partition).await? {
                     return Ok(());
                 }
-                if self.locks.lock_unless_stuck(&partition).await? {
+                if self.storage.locks.lock_unless_stuck(&partition).await? {
                     break;
                 }
             }
             let completed = self.complete_partition(&partition).await;
             // A deletion may be waiting for the segments, and the controller for the deletion.
-            self.locks.unlock(&partition);
+            self.storage.locks.unlock(&partition);
             completed
         };
         let closed = closing.await;
-        if self.partitions.get(partition.id).is_none() {
+        if self.common.partitions.get(partition.id).is_none() {
             // The partition was deleted or has left since the list was made. The flush may have failed because the
             // directory disappeared during a load.
             return Ok(());
@@ -256,20 +222,20 @@ impl Shutdown {
     async fn complete_partition(self: &Rc<Self>, partition: &Rc<Partition>) -> IoResult<()> {
         if partition.with(|log| !log.is_touched() && log.files.has_start()) == Some(true) {
             // Nothing was added since the load, so the partition's state stays true.
-            self.segments.sync_segments(partition).await?;
-            self.journal.free_synced(partition);
+            self.storage.segments.sync_segments(partition).await?;
+            self.storage.journal.free_synced(partition);
             return Ok(());
         }
         // The state must be invalidated before the files are completed, and before the flush, which would write a new
         // one.
-        self.segments.write_out_locked(partition, Limit::Committed, true, false).await?;
+        self.storage.segments.write_out_locked(partition, Limit::Committed, true, false).await?;
         // Without a directory, nothing was ever flushed: a full disk refused all appends.
         if partition.with(|log| log.is_touched() && log.files.has_directory()) != Some(true) {
             return Ok(());
         }
         if let Some(base) = partition.with(|log| log.complete()).flatten() {
-            self.segments.complete_files(partition, base).await?;
+            self.storage.segments.complete_files(partition, base).await?;
         }
-        self.segments.write_snapshots(partition).await
+        self.storage.segments.write_snapshots(partition).await
     }
 }

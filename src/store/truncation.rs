@@ -4,25 +4,18 @@
 //! the files starting with the newest, and reloads the partition. If no segment can contain the removed records, it
 //! truncates the log in memory and writes the journal entry before the next append.
 
-use crate::cache::BatchCache;
-use crate::checkpoints::high_watermarks::HighWatermarks;
 use crate::checkpoints::states::Invalidated;
 use crate::commit::Committer;
 use crate::common::Common;
 use crate::file_names::{CHECKPOINT_FILE, EPOCHS_FILE};
+use crate::files::PartitionPath;
 use crate::files::guard::WriteGuard;
-use crate::files::{PartitionFiles, PartitionPath};
-use crate::flush_queue::FlushScheduler;
 use crate::flush_queue::queue::Limit;
-use crate::journal::Journal;
-use crate::lifecycle::Lifecycle;
-use crate::partition::map::Partitions;
 use crate::partition::tail::RemovedRuns;
-use crate::partition::truncation_lock::Turns;
 use crate::partition::{Partition, Phase};
 use crate::reads::read::with_ends;
 use crate::recovery::Loader;
-use crate::segments::SegmentWriter;
+use crate::storage::Storage;
 use crate::types::{EndOffsets, ReadError, StoreError, read_failed, store_failed};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId};
@@ -45,43 +38,22 @@ pub(crate) enum Flush {
 
 /// Removes batches from the end of logs.
 pub(crate) struct Truncation {
-    lifecycle: Rc<Lifecycle>,
-    partitions: Rc<Partitions>,
-    turns: Rc<Turns>,
-    cache: Rc<BatchCache>,
-    journal: Rc<Journal>,
-    high_watermarks: Rc<HighWatermarks>,
-    files: Rc<PartitionFiles>,
-    flush_queue: Rc<FlushScheduler>,
-    segments: Rc<SegmentWriter>,
+    common: Rc<Common>,
+    storage: Rc<Storage>,
     commits: Rc<Committer>,
     loader: Rc<Loader>,
 }
 
 impl Truncation {
-    #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
     pub(crate) fn new(
-        common: &Common,
-        turns: &Rc<Turns>,
-        cache: &Rc<BatchCache>,
-        journal: &Rc<Journal>,
-        high_watermarks: &Rc<HighWatermarks>,
-        files: &Rc<PartitionFiles>,
-        flush_queue: &Rc<FlushScheduler>,
-        segments: &Rc<SegmentWriter>,
+        common: &Rc<Common>,
+        storage: &Rc<Storage>,
         commits: &Rc<Committer>,
         loader: &Rc<Loader>,
     ) -> Rc<Self> {
         Rc::new(Self {
-            lifecycle: Rc::clone(&common.lifecycle),
-            partitions: Rc::clone(&common.partitions),
-            turns: Rc::clone(turns),
-            cache: Rc::clone(cache),
-            journal: Rc::clone(journal),
-            high_watermarks: Rc::clone(high_watermarks),
-            files: Rc::clone(files),
-            flush_queue: Rc::clone(flush_queue),
-            segments: Rc::clone(segments),
+            common: Rc::clone(common),
+            storage: Rc::clone(storage),
             commits: Rc::clone(commits),
             loader: Rc::clone(loader),
         })
@@ -95,11 +67,11 @@ impl Truncation {
     /// ```
     pub(crate) async fn truncate(self: &Rc<Self>, id: PartitionId, to: Offset) -> Result<EndOffsets, ReadError> {
         let partition = self.loader.loaded(id).await?;
-        let _turn = self.turns.turn(id).await;
+        let _turn = self.common.turns.turn(id).await;
         self.loader.load(&partition).await?;
         self.loader.remove_refused(&partition).await.map_err(read_failed)?;
         let is_cut = self.cut_segments(&partition, to, || Ok(())).await?;
-        self.partitions.with_log(&partition, |log, _| {
+        self.common.partitions.with_log(&partition, |log, _| {
             if is_cut {
                 return Ok(log.ends());
             }
@@ -137,10 +109,10 @@ impl Truncation {
         change: impl AsyncFnOnce() -> Result<T, ReadError>,
     ) -> Result<T, ReadError> {
         // The partition takes no appends until this is done.
-        let _waiting = self.flush_queue.suspend_pacing();
+        let _waiting = self.storage.flush_queue.suspend_pacing();
         partition.with(|log| log.hold());
         self.commits.joined_is_committed(partition).await;
-        if let Err(error) = self.segments.write_out(partition, Limit::Committed, true).await {
+        if let Err(error) = self.storage.segments.write_out(partition, Limit::Committed, true).await {
             // A swap that waits for space keeps the segments locked.
             let is_swapping = partition.with(|log| log.is_swapping()) == Some(true);
             if flush == Flush::Required || error.kind != IoErrorKind::StorageFull || is_swapping {
@@ -162,7 +134,7 @@ impl Truncation {
         to: Offset,
         may_cut: &impl Fn() -> Result<(), ReadError>,
     ) -> Result<bool, ReadError> {
-        let state = self.partitions.with_log(partition, |log, _| {
+        let state = self.common.partitions.with_log(partition, |log, _| {
             log.undo_uncommitted(ErrorCode::NotLeaderOrFollower, "the log is being truncated");
             let segment = log.segments.holding(to.0.max(log.start())).base;
             (log.end(), log.flushed_end(), log.start(), segment)
@@ -177,9 +149,9 @@ impl Truncation {
         if cut_offset < start {
             return Ok(false);
         }
-        let guard = self.files.invalidate(partition).await.map_err(read_failed)?;
+        let guard = self.storage.files.invalidate(partition).await.map_err(read_failed)?;
         guard.mark_rewritten().await.map_err(read_failed)?;
-        self.high_watermarks.expect_shorter_log(partition, cut_offset).await;
+        self.storage.high_watermarks.expect_shorter_log(partition, cut_offset).await;
         // Journal the truncation first. The journal may hold the last of the removed batches without those before them:
         // a replay after a crash must not add them behind the truncated segments.
         let entry = Entry::Truncate { partition: partition.id, to: Offset(cut_offset) };
@@ -188,7 +160,7 @@ impl Truncation {
             .await
             .map_err(|code| ReadError::new(code, "the truncation could not be journaled"))?;
         may_cut()?;
-        let (later, epochs) = self.partitions.with_log(partition, |log, _| {
+        let (later, epochs) = self.common.partitions.with_log(partition, |log, _| {
             let later: Vec<i64> = log.segments.iter().map(|s| s.base).filter(|b| *b > segment).collect();
             let mut epochs: LeaderEpochs = log.epochs().clone();
             epochs.truncate_from_end(Offset(cut_offset));
@@ -199,7 +171,7 @@ impl Truncation {
         self.unload(partition, cut_offset);
         partition.with_phase(|phase| *phase = Phase::Loading(Vec::new()));
         let cut = self.cut_files(&guard, partition, segment, (cut_offset, cut_position), later, &epochs).await;
-        self.journal.release(partition.id, cut_offset, false);
+        self.storage.journal.release(partition.id, cut_offset, false);
         // Also if the truncation failed halfway. What was appended meanwhile waits for this load.
         self.loader.spawn_load(Rc::clone(partition));
         cut.map(|()| true)
@@ -208,10 +180,10 @@ impl Truncation {
     /// Returns the end of the last batch of a segment that ends at `to` or before: its next offset, and the position
     /// after it.
     async fn find_cut(&self, partition: &Rc<Partition>, segment: i64, to: i64) -> Result<(i64, u64), StoreError> {
-        let mut from = self.files.position_before(partition, segment, to - 1).await?;
+        let mut from = self.storage.files.position_before(partition, segment, to - 1).await?;
         loop {
             let mut cut = (segment, 0);
-            let scanned = self.files.scan_segment(partition, segment, from, |header, _, position| {
+            let scanned = self.storage.files.scan_segment(partition, segment, from, |header, _, position| {
                 if header.next_offset().0 <= to {
                     cut = (header.next_offset().0, position + header.size_in_bytes() as u64);
                 }
@@ -231,15 +203,15 @@ impl Truncation {
             Phase::Ready(log) => {
                 let mut log = log.into_log();
                 log.refuse_acks_all(ErrorCode::NotLeaderOrFollower, "the log is being truncated");
-                self.high_watermarks.keep(partition.id, log.ends().high_watermark.0.min(end));
-                self.journal.pending().flushed(log.journaled_bytes());
-                self.journal.pending().segments_synced(log.unsynced_in_segments());
+                self.storage.high_watermarks.keep(partition.id, log.ends().high_watermark.0.min(end));
+                self.storage.journal.pending().flushed(log.journaled_bytes());
+                self.storage.journal.pending().segments_synced(log.unsynced_in_segments());
                 log.take_runs()
             }
             _ => RemovedRuns::default(),
         });
-        self.cache.free_runs(runs);
-        self.lifecycle.progressed();
+        self.storage.cache.free_runs(runs);
+        self.common.lifecycle.progressed();
     }
 
     /// Removes everything from `offset` on, which begins at byte `position` of `segment`: the newest files first, so that
@@ -253,20 +225,30 @@ impl Truncation {
         later: Vec<i64>,
         epochs: &LeaderEpochs,
     ) -> Result<(), ReadError> {
-        let dir = self.files.dir(partition);
+        let dir = self.storage.files.dir(partition);
         // The log in memory may not know all snapshots: not every load lists the directory.
-        let found = self.files.list(&dir).await.map_err(read_failed)?;
+        let found = self.storage.files.list(&dir).await.map_err(read_failed)?;
         let found = found.iter().filter_map(|e| parse_file_name(&e.name));
         let snapshots = found.filter(|(at, kind)| *kind == FileKind::Snapshot && *at > offset).map(|(at, _)| at);
         let snapshots: BTreeSet<i64> = snapshots.collect();
         // The checkpoint of compaction may be after the new log end, so the next compaction begins at the log start offset.
         // That changes first: if a crash left it beside a shorter log, what follows would count as compacted.
         let mut gone: Vec<PartitionPath> = Vec::new();
-        match self.files.cleaner_checkpoint(partition).await.map_or(offset, |known| known.removed_end.min(offset)) {
+        match self
+            .storage
+            .files
+            .cleaner_checkpoint(partition)
+            .await
+            .map_or(offset, |known| known.removed_end.min(offset))
+        {
             0 => gone.push(dir.join(CHECKPOINT_FILE)),
             removed_end => {
                 let checkpoint = CleanerCheckpoint { compacted_end: 0, removed_end };
-                self.files.write_cleaner_checkpoint(partition, checkpoint).await.map_err(|e| self.change_failed(e))?;
+                self.storage
+                    .files
+                    .write_cleaner_checkpoint(partition, checkpoint)
+                    .await
+                    .map_err(|e| self.change_failed(e))?;
             }
         }
         // The snapshots go before the batches: a load takes a snapshot after the log's end for a sign of corruption.
@@ -276,27 +258,27 @@ impl Truncation {
         }
         // Keep the file of the transaction index. Its entries are still valid for transactions that ended before the
         // newest remaining snapshot, and a load uses only those.
-        self.files.forget(&dir.join(file_name(segment, FileKind::TxnIndex)));
+        self.storage.files.forget(&dir.join(file_name(segment, FileKind::TxnIndex)));
         for path in gone {
-            self.files.forget(&path);
+            self.storage.files.forget(&path);
             let removed = guard.remove(&path).await;
-            self.files.forget(&path);
+            self.storage.files.forget(&path);
             match removed {
                 Err(error) if error.kind != IoErrorKind::NotFound => return Err(self.change_failed(error)),
                 _ => {}
             }
         }
-        self.files.sync_dir(&dir).await.map_err(|e| read_failed(self.lifecycle.sync_failed(e)))?;
+        self.storage.files.sync_dir(&dir).await.map_err(|e| read_failed(self.common.lifecycle.sync_failed(e)))?;
         self.cut_indexes(guard, partition, segment, (offset, position)).await?;
         let file = guard.open(&dir.join(file_name(segment, FileKind::Log)), false).await.map_err(read_failed)?;
-        file.truncate(position).await.map_err(|e| read_failed(self.lifecycle.write_failed(e)))?;
-        file.sync_data().await.map_err(|e| read_failed(self.lifecycle.sync_failed(e)))?;
+        file.truncate(position).await.map_err(|e| read_failed(self.common.lifecycle.write_failed(e)))?;
+        file.sync_data().await.map_err(|e| read_failed(self.common.lifecycle.sync_failed(e)))?;
         let text = epochs.encode();
         guard.write_atomic(&dir.join(EPOCHS_FILE), text.as_bytes()).await.map_err(|e| self.change_failed(e))
     }
 
     fn change_failed(&self, error: IoError) -> ReadError {
-        read_failed(self.lifecycle.partition_file_failed(error))
+        read_failed(self.common.lifecycle.partition_file_failed(error))
     }
 
     /// Removes the batches from `offset` on, which begin at byte `position`, from the indexes of a segment. Without the
@@ -309,8 +291,8 @@ impl Truncation {
         (offset, position): (i64, u64),
     ) -> Result<(), ReadError> {
         for kind in [FileKind::OffsetIndex, FileKind::TimeIndex] {
-            let path = self.files.segment_path(partition, segment, kind);
-            let index = match self.files.read(&path).await {
+            let path = self.storage.files.segment_path(partition, segment, kind);
+            let index = match self.storage.files.read(&path).await {
                 Ok(index) => index,
                 Err(error) if error.kind == IoErrorKind::NotFound => continue,
                 Err(error) => return Err(read_failed(error)),
@@ -322,9 +304,9 @@ impl Truncation {
                 let entries = valid_time_index(&index, segment) / TIME_ENTRY_LEN;
                 (0..entries).take_while(stays).count() * TIME_ENTRY_LEN
             };
-            self.files.forget(&path);
+            self.storage.files.forget(&path);
             let written = guard.write_atomic(&path, &index[..kept]).await;
-            self.files.forget(&path);
+            self.storage.files.forget(&path);
             written.map_err(|e| self.change_failed(e))?;
         }
         Ok(())

@@ -1,11 +1,10 @@
 //! Verifies the batches in a log's segments, one piece at a time. It bypasses all caches, and changes nothing.
 
 use crate::common::Common;
-use crate::files::PartitionFiles;
 use crate::indexes::short_segments::lost_offsets;
 use crate::partition::{Log, Partition};
-use crate::read_budget::ReadBudget;
 use crate::recovery::Loader;
+use crate::storage::Storage;
 use crate::types::{ReadError, read_failed};
 use bytes::Bytes;
 use coreline_formats::error_code::ErrorCode;
@@ -103,14 +102,14 @@ impl Rest {
 
 /// Verifies the logs of a store.
 pub(crate) struct Verifier {
-    budget: Rc<ReadBudget>,
-    files: Rc<PartitionFiles>,
+    common: Rc<Common>,
+    storage: Rc<Storage>,
     loader: Rc<Loader>,
 }
 
 impl Verifier {
-    pub(crate) fn new(common: &Common, files: &Rc<PartitionFiles>, loader: &Rc<Loader>) -> Self {
-        Self { budget: Rc::clone(&common.budget), files: Rc::clone(files), loader: Rc::clone(loader) }
+    pub(crate) fn new(common: &Rc<Common>, storage: &Rc<Storage>, loader: &Rc<Loader>) -> Self {
+        Self { common: Rc::clone(common), storage: Rc::clone(storage), loader: Rc::clone(loader) }
     }
 
     /// See [`crate::PartitionLog::verify`].
@@ -130,7 +129,7 @@ impl Verifier {
         }
         let Rest { version, base, offsets, bytes } = rest;
         if bytes.is_empty() && !offsets.is_empty() && corrupt.is_none() {
-            corrupt = lost_offsets(&self.files, &partition, base).await;
+            corrupt = lost_offsets(&self.storage.files, &partition, base).await;
         }
         let start = partition.with(|log| (is_settled(log) && log.segments.version() == version).then(|| log.start()));
         let start = start.flatten().ok_or_else(changing)?;
@@ -145,8 +144,8 @@ impl Verifier {
 
     /// Reads a piece with at least 1 whole batch, unless the length of that is corrupt.
     async fn read(&self, partition: &Partition, rest: &Rest) -> IoResult<Bytes> {
-        let file = self.files.open_segment(partition, rest.base).await?;
-        let grant = self.budget.acquire(PIECE_BYTES.min(rest.len())).await;
+        let file = self.storage.files.open_segment(partition, rest.base).await?;
+        let grant = self.common.budget.acquire(PIECE_BYTES.min(rest.len())).await;
         let piece = file.read_at(rest.bytes.start, grant.bytes.min(rest.len())).await?;
         drop(grant);
         let size = batch::parse_header(&piece).map_or(0, |header| header.size_in_bytes());
@@ -154,7 +153,7 @@ impl Verifier {
         if size <= piece.len() || size > rest.len().min(size_max) {
             return Ok(piece);
         }
-        let _grant = self.budget.acquire(size).await;
+        let _grant = self.common.budget.acquire(size).await;
         file.read_at(rest.bytes.start, size).await
     }
 }

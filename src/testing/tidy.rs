@@ -263,6 +263,7 @@ const STORE_LAYERS: &[&str] = &[
     "indexes",
     "removals",
     "segments",
+    "storage",
     "commit",
     "recovery",
     "flusher",

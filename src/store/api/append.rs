@@ -130,14 +130,14 @@ impl PartitionLog<'_> {
     #[doc(hidden)] // For the tests of other crates.
     pub fn pending_appends(self) -> usize {
         self.with_tail(|store, id| {
-            store.partitions.get_active(id).map_or(0, |partition| partition.pending_appends.len())
+            store.common.partitions.get_active(id).map_or(0, |partition| partition.pending_appends.len())
         })
     }
 
     /// Returns the end of a partition's log, including batches that are not committed. `None` if the partition is not
     /// loaded.
     pub fn appended_end(self) -> Option<i64> {
-        self.with_tail(|store, id| store.partitions.get_active(id)?.with(|log| log.end()))
+        self.with_tail(|store, id| store.common.partitions.get_active(id)?.with(|log| log.end()))
     }
 
     /// Returns true if an append of these records would enter the log, or be refused, in the call itself.
@@ -149,7 +149,7 @@ impl PartitionLog<'_> {
 impl LogStore {
     /// Returns the way to the schema registry of the node.
     pub fn schemas(&self) -> coreline_formats::log::schema_ids::KnownSchemas {
-        self.options.schemas.clone()
+        self.common.options.schemas.clone()
     }
 
     /// Makes appends to many partitions cheaper. Call this before each: `done` of them were made, and `next` are the
@@ -157,7 +157,7 @@ impl LogStore {
     #[inline]
     pub fn prefetch(&self, done: usize, next: impl ExactSizeIterator<Item = PartitionId>) {
         if prefetch::is_due(done, next.len()) {
-            self.partitions.prefetch(next);
+            self.common.partitions.prefetch(next);
         }
     }
 

@@ -10,13 +10,13 @@ impl PartitionLog<'_> {
     #[must_use]
     pub fn defer_compaction(self) -> Option<Rc<()>> {
         self.with(|store, id| {
-            let is_compacted = store.partitions.get(id)?.spec.borrow().config.compacted;
-            is_compacted.then(|| store.cleaner_queue.defer(id))
+            let is_compacted = store.common.partitions.get(id)?.spec.borrow().config.compacted;
+            is_compacted.then(|| store.storage.cleaner_queue.defer(id))
         })
     }
 
     /// Returns the leader epochs of the records, if the log is loaded.
     pub fn leader_epochs(self) -> Option<LeaderEpochs> {
-        self.with(|store, id| store.partitions.get(id)?.with(|log| log.epochs().clone()))
+        self.with(|store, id| store.common.partitions.get(id)?.with(|log| log.epochs().clone()))
     }
 }

@@ -31,7 +31,9 @@ impl PartitionLog<'_> {
 
     /// Returns the offset up to which a partition was compacted, if that is known in memory.
     pub fn compacted_end(self) -> Option<Offset> {
-        self.with(|store, id| store.partitions.get_active(id)?.with(|log| log.compacted_end()).flatten().map(Offset))
+        self.with(|store, id| {
+            store.common.partitions.get_active(id)?.with(|log| log.compacted_end()).flatten().map(Offset)
+        })
     }
 
     /// Requests the compaction of a partition. Returns before the compaction is done: [`PartitionLog::compaction_state`]
@@ -77,7 +79,11 @@ impl LogStore {
 
     /// Refuses records from now on while the disk has less free space than `reserve_of` returns for its size.
     pub fn keep_free(&self, reserve_of: impl Fn(u64) -> u64 + 'static) {
-        drop(self.rt.spawn(TaskGroup::Replication, "free space", Rc::clone(&self.commits.space).run(reserve_of)));
+        drop(self.common.rt.spawn(
+            TaskGroup::Replication,
+            "free space",
+            Rc::clone(&self.storage.space).run(reserve_of),
+        ));
     }
 
     /// Sets `producer.id.expiration.check.interval.ms`.

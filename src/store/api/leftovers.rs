@@ -23,7 +23,7 @@ impl LogStore {
     fn leftover_names(&self, id: PartitionId, topic: &str) -> impl Iterator<Item = Arc<str>> {
         [topic.into(), partition_metadata::encode_id(id.topic).into()]
             .into_iter()
-            .filter(|_| self.options.tidies_directory)
+            .filter(|_| self.common.options.tidies_directory)
     }
 
     /// Returns the leader epoch of the newest record in each directory of a partition, which is 0 where that is unknown, and the
@@ -38,15 +38,15 @@ impl LogStore {
     ) -> Result<(Vec<LeaderEpoch>, Option<LogEnd>), StoreError> {
         let (mut found, mut end) = (Vec::new(), None);
         for name in self.leftover_names(id, topic) {
-            let dir = self.options.data_dir.join(format!("{name}-{}", id.index));
-            match self.directories.topic_of(&dir).await {
+            let dir = self.common.options.data_dir.join(format!("{name}-{}", id.index));
+            match self.storage.directories.topic_of(&dir).await {
                 Ok(owner) if owner == Some(id.topic) => {}
                 Err(error) if error.kind != IoErrorKind::NotFound => {
                     return Err(StoreError::io("read the topic's id")(error));
                 }
                 _ => continue,
             }
-            let file = match self.rt.read_file(&dir.join(EPOCHS_FILE)).await {
+            let file = match self.common.rt.read_file(&dir.join(EPOCHS_FILE)).await {
                 Err(error) if error.kind == IoErrorKind::NotFound => Default::default(),
                 read => read.map_err(StoreError::io("read the leader epochs"))?,
             };
@@ -59,18 +59,19 @@ impl LogStore {
 
     /// Returns the end of the last intact batch in a directory that no log has loaded; `None` if it has none.
     async fn end_in(&self, dir: &Path) -> IoResult<Option<LogEnd>> {
-        let files = self.rt.list_dir(dir).await?;
+        let files = self.common.rt.list_dir(dir).await?;
         let segments =
             files.iter().filter_map(|file| parse_file_name(&file.name)).filter(|(_, kind)| *kind == FileKind::Log);
         for base in segments.map(|(base, _)| base).collect::<BTreeSet<_>>().into_iter().rev() {
-            let index = self.rt.read_file(&dir.join(file_name(base, FileKind::OffsetIndex))).await.unwrap_or_default();
+            let index =
+                self.common.rt.read_file(&dir.join(file_name(base, FileKind::OffsetIndex))).await.unwrap_or_default();
             let options = OpenOptions { read_only: true, ..OpenOptions::default() };
-            let file = self.rt.open(&dir.join(file_name(base, FileKind::Log)), options).await?;
+            let file = self.common.rt.open(&dir.join(file_name(base, FileKind::Log)), options).await?;
             // After a crash, the last entry of the index may be beyond the end of the segment.
             for start in [u64::from(OffsetEntry::lookup(&index, base, i64::MAX)), 0] {
                 let mut end = None;
                 scan_file(
-                    &self.rt,
+                    &self.common.rt,
                     |at, len| file.read_at(at, len),
                     (base, start),
                     None,
@@ -87,7 +88,7 @@ impl LogStore {
 
     /// Returns true if this store has records of a partition that it keeps aside.
     pub fn keeps_aside(&self, id: PartitionId) -> bool {
-        self.partitions.get(id).is_some_and(|partition| partition.is_kept_aside())
+        self.common.partitions.get(id).is_some_and(|partition| partition.is_kept_aside())
     }
 
     /// Deletes those records from the journal, and closes their files.
@@ -98,7 +99,7 @@ impl LogStore {
         if !self.keeps_aside(id) {
             return Ok(());
         }
-        self.directories.forget_kept_aside(id);
+        self.storage.directories.forget_kept_aside(id);
         self.deletion.delete(id).await
     }
 
@@ -108,18 +109,22 @@ impl LogStore {
     /// # Errors
     /// An I/O error.
     pub async fn remove_leftovers(self: &Rc<Self>, id: PartitionId, topic: &str) -> Result<(), StoreError> {
-        assert!(self.options.late_deletions.contains(id), "{id}: a new replica could load these files");
-        assert!(self.partitions.get(id).is_none_or(|known| known.with(|_| ()).is_none()), "{id} is in use");
+        assert!(self.common.options.late_deletions.contains(id), "{id}: a new replica could load these files");
+        assert!(self.common.partitions.get(id).is_none_or(|known| known.with(|_| ()).is_none()), "{id} is in use");
         for topic in self.leftover_names(id, topic) {
             // A rename would also take a directory whose topic is unknown.
-            let owner = self.directories.topic_of(&self.options.data_dir.join(format!("{topic}-{}", id.index))).await;
+            let owner = self
+                .storage
+                .directories
+                .topic_of(&self.common.options.data_dir.join(format!("{topic}-{}", id.index)))
+                .await;
             if owner.is_ok_and(|owner| owner == Some(id.topic)) {
                 let (leader_epoch, config, role) = (LeaderEpoch(0), Arc::default(), Role::Follower);
                 let partition =
                     Partition::new(PartitionSpec { id, topic, leader_epoch, config, role, all_in_sync: true });
                 let invalidated = self.commits.journal_deletion(id).await.map_err(StoreError::Refused);
-                self.journal.release_all(id);
-                self.directories.remove_dir_of(&partition, &invalidated?).await?;
+                self.storage.journal.release_all(id);
+                self.storage.directories.remove_dir_of(&partition, &invalidated?).await?;
             }
         }
         self.refused.remove(id).await;
@@ -128,6 +133,6 @@ impl LogStore {
 
     /// Returns the deletions that are under way on the disk of this store.
     pub fn late_deletions(&self) -> &LateDeletions {
-        &self.options.late_deletions
+        &self.common.options.late_deletions
     }
 }

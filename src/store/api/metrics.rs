@@ -106,7 +106,9 @@ impl LogStore {
     /// exists: the counters of other topics are dropped.
     pub async fn survey(&self, late_before_ms: i64, known: impl Fn(TopicId) -> bool, pause: &impl AsyncFn()) -> Survey {
         let mut survey = Survey::default();
-        for (done, partition) in self.partitions.ids().filter_map(|id| self.partitions.get(id)).enumerate() {
+        for (done, partition) in
+            self.common.partitions.ids().filter_map(|id| self.common.partitions.get(id)).enumerate()
+        {
             let has_failed = partition.load_error.is_some();
             let is_led = partition.spec.borrow().role != Role::Follower;
             survey.partitions += 1;
@@ -119,21 +121,21 @@ impl LogStore {
         }
         survey.intake = self.intake(known, pause).await;
         survey.uncleanable = self.uncleanable(NAMED_MAX);
-        survey.compaction_waiting = self.cleaner_queue.waiting_len() as u64;
+        survey.compaction_waiting = self.storage.cleaner_queue.waiting_len() as u64;
         survey.stats = self.stats();
-        survey.flush_times = self.counters.commit_times();
+        survey.flush_times = self.common.counters.commit_times();
         survey
     }
 
     /// Returns what was appended to each topic. `known` and `pause` are those of [`LogStore::survey`].
     pub async fn intake(&self, known: impl Fn(TopicId) -> bool, pause: &impl AsyncFn()) -> Vec<(TopicId, TopicIntake)> {
-        let (topics, mut found) = (self.counters.topics(), Vec::new());
+        let (topics, mut found) = (self.common.counters.topics(), Vec::new());
         for step in topics.chunks(STEP) {
             for id in step {
                 if known(*id) {
-                    found.extend(self.counters.appended_to(*id).map(|intake| (*id, intake)));
+                    found.extend(self.common.counters.appended_to(*id).map(|intake| (*id, intake)));
                 } else {
-                    self.counters.forget_topic(*id);
+                    self.common.counters.forget_topic(*id);
                 }
             }
             pause().await;
@@ -143,23 +145,23 @@ impl LogStore {
 
     /// Returns the number of partitions of this shard.
     pub fn partition_count(&self) -> usize {
-        self.partitions.len()
+        self.common.partitions.len()
     }
 
     /// Returns partitions that cannot be compacted, by topic and index; at most `most`.
     pub fn uncleanable(&self, most: usize) -> Vec<(Arc<str>, i32)> {
-        let named = |id| self.partitions.get(id).map(|p| (p.spec.borrow().topic_name().clone(), p.id.index.0));
-        self.cleaner_queue.uncleanable_ids(most).into_iter().filter_map(named).collect()
+        let named = |id| self.common.partitions.get(id).map(|p| (p.spec.borrow().topic_name().clone(), p.id.index.0));
+        self.storage.cleaner_queue.uncleanable_ids(most).into_iter().filter_map(named).collect()
     }
 
     /// Switches the counting of partition loads on or off.
     pub fn count_activity(&self, counted: bool) {
-        self.activity.count(counted);
+        self.common.activity.count(counted);
     }
 
     /// Returns the load of each partition since the last call. Partitions without load are left out.
     pub fn take_activity(&self) -> Vec<(PartitionId, PartitionLoad)> {
-        self.activity.take()
+        self.common.activity.take()
     }
 
     /// Returns the times of the writes that appends wait for: group commits and direct writes.
@@ -169,46 +171,46 @@ impl LogStore {
 
     /// Returns what the stores of this node know about their disk.
     pub fn disk(&self) -> &SharedDisk {
-        &self.options.disk
+        &self.common.options.disk
     }
 
     /// Returns the store's counters.
     pub fn stats(&self) -> StoreStats {
         StoreStats {
-            not_durable_bytes: self.journal.pending().unsynced(),
-            unflushed_bytes: self.journal.pending().unflushed() as u64,
-            cache_bytes: (self.cache.batches().bytes() + self.reader.cached_bytes()) as u64,
-            open_files: self.files.open_len() as u64,
-            uncleanable_partitions: self.cleaner_queue.uncleanable_len() as u64,
-            ..self.counters.stats()
+            not_durable_bytes: self.storage.journal.pending().unsynced(),
+            unflushed_bytes: self.storage.journal.pending().unflushed() as u64,
+            cache_bytes: (self.storage.cache.batches().bytes() + self.reader.cached_bytes()) as u64,
+            open_files: self.storage.files.open_len() as u64,
+            uncleanable_partitions: self.storage.cleaner_queue.uncleanable_len() as u64,
+            ..self.common.counters.stats()
         }
     }
 
     /// Returns true if the disk has reached its reserve, or [has run out of space](Self::has_run_out_of_space).
     pub fn disk_is_full(&self) -> bool {
-        self.lifecycle.needs_space()
+        self.common.lifecycle.needs_space()
     }
 
     /// Returns true if the last write found no disk space, or one in the last seconds: on a full disk, small writes
     /// still succeed now and then.
     pub fn has_run_out_of_space(&self) -> bool {
-        self.lifecycle.disk_was_full_recently()
+        self.common.lifecycle.disk_was_full_recently()
     }
 
     /// Returns the number of producers in all loaded logs. It decreases only at a check for expired ones.
     pub fn producer_count(&self) -> usize {
-        self.counters.producers.get()
+        self.common.counters.producers.get()
     }
 
     /// Returns each loaded partition that this broker leads and that has an open transaction, with the first offset of the oldest.
     pub async fn oldest_transactions(&self) -> Vec<(PartitionId, Offset)> {
         let oldest = |log: &mut Log| log.producers.states().open_transactions().next().map(|(first, _)| first);
         let mut found = Vec::new();
-        for partition in self.partitions.ids().filter_map(|id| self.partitions.get(id)) {
+        for partition in self.common.partitions.ids().filter_map(|id| self.common.partitions.get(id)) {
             if partition.spec.borrow().role != Role::Follower && !partition.spec.borrow().config.is_mirrored {
                 found.extend(partition.with(oldest).flatten().map(|first| (partition.id, first)));
             }
-            self.rt.yield_if_due().await;
+            self.common.rt.yield_if_due().await;
         }
         found
     }

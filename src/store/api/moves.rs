@@ -18,10 +18,10 @@ impl PartitionLog<'_> {
 
 impl LogStore {
     pub(super) fn take_back_departed(&self, id: PartitionId) -> bool {
-        let Some(departed) = self.partitions.take_departed(id) else { return false };
+        let Some(departed) = self.common.partitions.take_departed(id) else { return false };
         // The move may have failed because the partition got other replicas. It was assigned again then: with its old
         // role, it would not wait for them.
-        if self.partitions.get(id).is_none() {
+        if self.common.partitions.get(id).is_none() {
             let spec = departed.spec.borrow().clone();
             self.assign(spec);
         }

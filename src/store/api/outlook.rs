@@ -29,7 +29,7 @@ impl PartitionLog<'_> {
     /// Returns the outlook of the record at an offset; `None` if the partition is not loaded.
     pub fn local_outlook(self, Offset(offset): Offset) -> Option<Outlook> {
         self.with(|store, id| {
-            let partition = store.partitions.get_active(id)?;
+            let partition = store.common.partitions.get_active(id)?;
             let ([retention_ms, retention_bytes], segment_bytes) = {
                 let config = &partition.spec.borrow().config;
                 let limit = |limit: i64| limit.try_into().ok().filter(|_| config.deletes);

@@ -15,13 +15,13 @@ use std::sync::Arc;
 impl PartitionLog<'_> {
     /// Returns true if requests can find the partition in this store.
     pub fn is_here(self) -> bool {
-        self.with(|store, id| store.partitions.get_active(id).is_some())
+        self.with(|store, id| store.common.partitions.get_active(id).is_some())
     }
 
     /// Records that other brokers continue with a partition whose replica here is about to be deleted, or another shard
     /// does. Requests that found it here get `NOT_LEADER_OR_FOLLOWER`, and their clients look for the others.
     pub fn moves_away(self) {
-        self.with(|store, id| store.partitions.moves_away(id, store.rt.now()));
+        self.with(|store, id| store.common.partitions.moves_away(id, store.common.rt.now()));
     }
 
     /// Starts to load a partition that will be needed soon, unless it is loaded or loading.
@@ -44,19 +44,19 @@ impl LogStore {
     /// otherwise.
     pub fn assign(&self, spec: PartitionSpec) {
         let id = spec.id;
-        self.cleaner_queue.configured(id, spec.config.compacted);
-        if let Some(known) = self.partitions.get(id) {
+        self.storage.cleaner_queue.configured(id, spec.config.compacted);
+        if let Some(known) = self.common.partitions.get(id) {
             self.reassign(&known, spec);
             return self.commits.sync_if_durable(id);
         }
-        self.partitions.comes_back(id);
+        self.common.partitions.comes_back(id);
         let partition = Rc::new(Partition::new(spec));
-        partition.has_checkpoint.set(self.states.contains(id));
-        self.partitions.insert(partition.clone());
+        partition.has_checkpoint.set(self.storage.states.contains(id));
+        self.common.partitions.insert(partition.clone());
         if self.contents.holds(id) {
             // Flush the partition's records from the journal in the background, so that the journal's files can be
             // reused.
-            self.flush_queue.push(&partition);
+            self.storage.flush_queue.push(&partition);
         }
     }
 
@@ -68,13 +68,13 @@ impl LogStore {
         if (before.role, before.leader_epoch) == (role, epoch) || is_alone && before.role == Role::Alone {
             return;
         }
-        let now = self.rt.now();
+        let now = self.common.rt.now();
         let begun = partition.with(|log| log.begin_epoch(role, now));
-        if begun.is_none() && before.role == Role::Alone && self.high_watermarks.known(partition.id).is_none() {
+        if begun.is_none() && before.role == Role::Alone && self.storage.high_watermarks.known(partition.id).is_none() {
             // What the log has committed alone counts as committed. It is read at the next load.
-            self.high_watermarks.keep(partition.id, i64::MAX);
+            self.storage.high_watermarks.keep(partition.id, i64::MAX);
         }
-        self.high_watermarks.note_change();
+        self.storage.high_watermarks.note_change();
         partition.retention_due_ms.set(i64::MIN);
         partition.changed.notify_all();
         self.commits.report(partition, &begun.unwrap_or_default());
@@ -82,27 +82,27 @@ impl LogStore {
 
     /// Returns the partitions whose records [`Self::assignments_complete`] would drop.
     pub fn unassigned_with_records(&self) -> Vec<PartitionId> {
-        self.contents.ids_with_records(|id| !self.partitions.contains(id))
+        self.contents.ids_with_records(|id| !self.common.partitions.contains(id))
     }
 
     /// Ends the assignment of partitions at startup. Drops what the journal and the file of states had of other
     /// partitions, and returns these: their topics were deleted, or [other shards have them](Self::disown) now.
     pub fn assignments_complete(self: &Rc<Self>) -> BTreeSet<PartitionId> {
-        let is_here = |id: PartitionId| self.partitions.contains(id);
+        let is_here = |id: PartitionId| self.common.partitions.contains(id);
         let mut others = self.contents.keep_only(is_here);
-        others.extend(self.states.keep_only(is_here));
-        self.high_watermarks.keep_only(is_here);
-        self.lists.keep_only(is_here);
-        self.states.invalidate_unassigned_checkpoints();
-        others.iter().for_each(|id| self.journal.release_all(*id));
-        self.journal.plan_recovery();
+        others.extend(self.storage.states.keep_only(is_here));
+        self.storage.high_watermarks.keep_only(is_here);
+        self.storage.lists.keep_only(is_here);
+        self.storage.states.invalidate_unassigned_checkpoints();
+        others.iter().for_each(|id| self.storage.journal.release_all(*id));
+        self.storage.journal.plan_recovery();
         others
     }
 
     /// Changes a partition's settings from the next append on. If it becomes `durable`, its earlier records are synced.
     pub fn reconfigure(&self, id: PartitionId, config: Arc<LogConfig>) {
-        if let Some(partition) = self.partitions.get(id) {
-            self.cleaner_queue.configured(id, config.compacted);
+        if let Some(partition) = self.common.partitions.get(id) {
+            self.storage.cleaner_queue.configured(id, config.compacted);
             let before = std::mem::replace(&mut partition.spec.borrow_mut().config, Arc::clone(&config));
             let limits = |config: &LogConfig| (config.retention_ms, config.retention_bytes, config.tiering);
             if limits(&before) != limits(&config) {
@@ -113,7 +113,7 @@ impl LogStore {
             }
             partition.retention_due_ms.set(i64::MIN);
             self.commits.sync_if_durable(id);
-        } else if let Some(departed) = self.partitions.departed(id) {
+        } else if let Some(departed) = self.common.partitions.departed(id) {
             // It may be taken back.
             departed.spec.borrow_mut().config = config;
         }
@@ -122,7 +122,7 @@ impl LogStore {
     /// Notes that a partition's topic has returned from the trash, before the first leader epoch after that is assigned. Its
     /// producers may have used further sequence numbers in another topic of that name.
     pub fn returns_from_trash(&self, id: PartitionId, epoch: LeaderEpoch) {
-        if let Some(partition) = self.partitions.get(id) {
+        if let Some(partition) = self.common.partitions.get(id) {
             partition.sequence_gaps.replace(Some(SequenceGaps::after_return(epoch)));
         }
     }
@@ -130,7 +130,7 @@ impl LogStore {
     /// Changes [`PartitionSpec::all_in_sync`].
     pub fn set_all_in_sync(&self, id: PartitionId, all_in_sync: bool) {
         // One that has departed may be taken back.
-        if let Some(partition) = self.partitions.get(id).or_else(|| self.partitions.departed(id)) {
+        if let Some(partition) = self.common.partitions.get(id).or_else(|| self.common.partitions.departed(id)) {
             partition.spec.borrow_mut().all_in_sync = all_in_sync;
             if !all_in_sync {
                 self.retention.replica_is_missing();
@@ -144,29 +144,29 @@ impl LogStore {
     /// watermark count that a checkpoint still has of it. Call this before the partition is assigned.
     pub async fn begins_anew(&self, id: PartitionId) {
         // A partition that another shard has handed over brings its files along.
-        if !self.partitions.is_arriving(id) {
+        if !self.common.partitions.is_arriving(id) {
             self.refused.set_aside(id).await;
             // Nothing may wait between this and the assignment: a write of the lists would pass over the partition, and
             // count as done for it.
-            self.lists.forget(id);
-            self.damage.begins_anew(id);
-            self.high_watermarks.keep(id, 0);
-            self.high_watermarks.note_change();
+            self.storage.lists.forget(id);
+            self.storage.damage.begins_anew(id);
+            self.storage.high_watermarks.keep(id, 0);
+            self.storage.high_watermarks.note_change();
         }
     }
 
     /// Records at startup that a reassignment is adding this replica, which is not in sync. If neither the journal nor a
     /// checkpoint knows it, the last process may have ended before it dealt with the files of an earlier replica.
     pub fn continues_first_copy(&self, id: PartitionId) {
-        if !self.contents.holds(id) && !self.states.contains(id) {
-            self.damage.may_be_new(id);
+        if !self.contents.holds(id) && !self.storage.states.contains(id) {
+            self.storage.damage.may_be_new(id);
         }
     }
 
     /// Makes the [deletion](Self::delete) that follows write a partition's records to its directory, and leave that as a
     /// [leftover](Self::leftovers).
     pub fn keep_directory(&self, id: PartitionId) {
-        if let Some(partition) = self.partitions.get(id).or_else(|| self.partitions.departed(id)) {
+        if let Some(partition) = self.common.partitions.get(id).or_else(|| self.common.partitions.departed(id)) {
             partition.keeps_directory.set(true);
         }
     }
@@ -184,18 +184,18 @@ impl LogStore {
     pub fn topics_deleted(&self, topics: impl IntoIterator<Item = TopicId>) {
         let topics = topics.into_iter().inspect(|topic| {
             // Nobody may ever ask for the metrics, which also drop what is gone.
-            self.counters.forget_topic(*topic);
-            self.partitions.forget_topic(*topic);
+            self.common.counters.forget_topic(*topic);
+            self.common.partitions.forget_topic(*topic);
             self.commits.topic_deleted(*topic);
         });
-        self.directories.topics_deleted(topics);
+        self.storage.directories.topics_deleted(topics);
     }
 
     /// Tells the store which partitions this node has according to the metadata, at startup. The store logs the
     /// directories of other partitions once.
     pub fn partitions_known(&self, is_known: impl Fn(&str, i32) -> bool + 'static) {
-        if self.options.tidies_directory {
-            self.directories.set_known(Box::new(is_known));
+        if self.common.options.tidies_directory {
+            self.storage.directories.set_known(Box::new(is_known));
         }
     }
 
@@ -212,8 +212,8 @@ impl LogStore {
                  directory {topic}-{}",
                 id.index
             );
-            self.directories.keep_aside(id);
-            self.states.ignore(id);
+            self.storage.directories.keep_aside(id);
+            self.storage.states.ignore(id);
             self.contents.keep_last_run(id);
             // Retention must not remove them before an operator has decided what they are.
             let config = Arc::new(LogConfig { retention_ms: -1, ..LogConfig::default() });
@@ -227,9 +227,9 @@ impl LogStore {
     /// directory, and fetches from its leader what it lacks. Call this before it is assigned, also if another shard gets
     /// it: that one cannot remove the old records from the journal of this shard.
     pub async fn remove_kept_aside(self: &Rc<Self>, is_known: impl Fn(PartitionId) -> bool) {
-        let kept = self.directories.kept_aside();
+        let kept = self.storage.directories.kept_aside();
         for id in kept.into_iter().filter(|id| is_known(*id)) {
-            self.directories.forget_kept_aside(id);
+            self.storage.directories.forget_kept_aside(id);
             self.keep_directory(id);
             if let Err(error) = self.deletion.delete(id).await {
                 tracing::warn!(partition = %id, %error, "failed to set aside the old records of a partition that was assigned to this node again");
@@ -239,6 +239,6 @@ impl LogStore {
 
     /// Creates the disk reserve in the background. Waits until there is disk space for it.
     pub fn keep_reserve(self: &Rc<Self>) {
-        self.reserve.keep(&self.rt, &self.lifecycle);
+        self.storage.reserve.keep(&self.common.rt, &self.common.lifecycle);
     }
 }

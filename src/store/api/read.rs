@@ -32,7 +32,7 @@ impl PartitionLog<'_> {
     pub fn read_local_now(self, request: &ReadRequest) -> Option<ReadResult> {
         let (store, alarm) = self.store()?;
         alarm.map_or(Ok(()), |alarm| alarm.check(Patience::UntilOffline)).ok()?;
-        store.reader.read_now(self.id, request).inspect(|result| store.activity.was_read(self.id, result))
+        store.reader.read_now(self.id, request).inspect(|result| store.common.activity.was_read(self.id, result))
     }
 
     /// As [`Self::read_local`], and adds to `waits`.
@@ -46,7 +46,7 @@ impl PartitionLog<'_> {
     ) -> impl Future<Output = Result<ReadResult, ReadError>> {
         self.wait(Patience::UntilHung, move |store, id| async move {
             let result = store.reader.read_partition(id, &request, waits).await?;
-            store.activity.was_read(id, &result);
+            store.common.activity.was_read(id, &result);
             Ok(result)
         })
     }
@@ -54,18 +54,18 @@ impl PartitionLog<'_> {
     /// Returns the start and end offsets of a partition; `None` if the partition is not loaded.
     #[inline]
     pub fn local_end_offsets(self) -> Option<EndOffsets> {
-        self.with(|store, id| store.partitions.get_active(id)?.with(|log| log.ends()))
+        self.with(|store, id| store.common.partitions.get_active(id)?.with(|log| log.ends()))
     }
 
     /// Returns [`ReadResult::end_bounds`] without a read; `None` also if the partition is not loaded.
     pub fn end_bounds(self) -> Option<EndBounds> {
-        self.with(|store, id| store.partitions.get_active(id)?.with(|log| log.end_bounds()).flatten())
+        self.with(|store, id| store.common.partitions.get_active(id)?.with(|log| log.end_bounds()).flatten())
     }
 
     /// Returns an offset above all records that are acknowledged, or will be without the followers; `None` if the partition is not
     /// loaded.
     pub fn acknowledged_end(self) -> Option<i64> {
-        self.with(|store, id| store.partitions.get_active(id)?.with(|log| log.acknowledged_end()))
+        self.with(|store, id| store.common.partitions.get_active(id)?.with(|log| log.acknowledged_end()))
     }
 
     /// Returns the start and end offsets of a partition. Loads the partition if necessary.
@@ -75,7 +75,7 @@ impl PartitionLog<'_> {
     pub async fn load_local_offsets(self) -> Result<EndOffsets, ReadError> {
         self.wait(Patience::UntilHung, |store, id| async move {
             let partition = store.loader.loaded(id).await?;
-            store.partitions.with_log(&partition, |log, _| log.ends())
+            store.common.partitions.with_log(&partition, |log, _| log.ends())
         })
         .await
     }
@@ -127,7 +127,7 @@ impl PartitionLog<'_> {
     pub async fn size(self) -> Result<u64, ReadError> {
         self.wait(Patience::UntilHung, |store, id| async move {
             let partition = store.loader.loaded(id).await?;
-            store.partitions.with_log(&partition, |log, _| log.segments.size())
+            store.common.partitions.with_log(&partition, |log, _| log.segments.size())
         })
         .await
     }

@@ -39,28 +39,28 @@ pub struct FlushedSegment {
 impl LogStore {
     /// Returns what a partition was assigned with.
     pub fn spec(&self, id: PartitionId) -> Option<PartitionSpec> {
-        self.partitions.get(id).map(|partition| partition.spec.borrow().clone())
+        self.common.partitions.get(id).map(|partition| partition.spec.borrow().clone())
     }
 
     /// Returns the partitions of this store. The caller may pause between them.
     pub fn partition_ids(&self) -> impl Iterator<Item = PartitionId> {
-        self.partitions.ids()
+        self.common.partitions.ids()
     }
 
     /// Returns true if a partition has [left](crate::PartitionLog::moves_away) this store lately.
     pub fn has_moved_away(&self, id: PartitionId) -> bool {
-        self.partitions.has_moved_away(id)
+        self.common.partitions.has_moved_away(id)
     }
 
     /// Stops the store for good, because its disk has failed under another shard.
     pub fn abandon(&self) {
-        self.lifecycle.abandon();
+        self.common.lifecycle.abandon();
     }
 
     /// Keeps the cleaner away from a partition whose files are being copied; `None` ends that. One partition at a time.
     pub fn pause_compaction(&self, id: Option<PartitionId>) {
-        if let Some(resumed) = self.cleaner_queue.pause(id).and_then(|before| self.spec(before)) {
-            self.cleaner_queue.configured(resumed.id, resumed.config.compacted);
+        if let Some(resumed) = self.storage.cleaner_queue.pause(id).and_then(|before| self.spec(before)) {
+            self.storage.cleaner_queue.configured(resumed.id, resumed.config.compacted);
         }
     }
 
@@ -70,7 +70,7 @@ impl LogStore {
     /// As [`crate::PartitionLog::read_local`].
     pub async fn flushed_segments(self: &Rc<Self>, id: PartitionId) -> Result<FlushedSegments, ReadError> {
         let partition = self.loader.loaded(id).await?;
-        self.partitions.with_log(&partition, |log, _| {
+        self.common.partitions.with_log(&partition, |log, _| {
             let flushed =
                 log.segments.iter().filter(|segment| segment.is_on_disk() && segment.base < log.flushed_end());
             let segments = flushed.map(|segment| FlushedSegment {
@@ -92,18 +92,18 @@ impl LogStore {
     /// # Panics
     /// If the store has the partition.
     pub fn hold_arrival(&self, spec: PartitionSpec) {
-        assert!(!self.partitions.contains(spec.id), "{} arrives only once", spec.id);
-        self.partitions.comes_back(spec.id);
-        self.partitions.take_departed(spec.id);
+        assert!(!self.common.partitions.contains(spec.id), "{} arrives only once", spec.id);
+        self.common.partitions.comes_back(spec.id);
+        self.common.partitions.take_departed(spec.id);
         let partition = Rc::new(Partition::new(spec));
         partition.with_phase(|phase| *phase = Phase::Loading(Vec::new()));
-        self.partitions.insert(partition);
+        self.common.partitions.insert(partition);
     }
 
     /// Returns false while a leader has appends that the other replicas have not confirmed. Their producers and the hooks for
     /// their markers wait in this store.
     pub fn may_depart(&self, id: PartitionId) -> bool {
-        self.partitions.get_active(id).is_some_and(|partition| {
+        self.common.partitions.get_active(id).is_some_and(|partition| {
             let is_replicated = partition.with(|log| log.ends().high_watermark == log.ends().log_end) == Some(true);
             partition.spec.borrow().role == Role::Follower || is_replicated && partition.pending_appends.is_empty()
         })
@@ -116,10 +116,10 @@ impl LogStore {
     /// As [`Self::hand_over`]. The partition then stays in this store.
     pub async fn depart(self: &Rc<Self>, id: PartitionId) -> Result<Departed, StoreError> {
         let withdrawn = self.moves.withdraw(id).ok_or(StoreError::Refused(ErrorCode::UnknownTopicOrPartition))?;
-        self.partitions.moves_away(id, self.rt.now());
+        self.common.partitions.moves_away(id, self.common.rt.now());
         let departed = self.moves.hand_over(withdrawn).await;
         if departed.is_err() {
-            self.partitions.comes_back(id);
+            self.common.partitions.comes_back(id);
         }
         departed
     }
@@ -128,29 +128,29 @@ impl LogStore {
     pub fn expect_arrival(&self, departed: &Departed) {
         let id = departed.partition.id;
         self.moves.expect(id, departed.handed.clone());
-        self.high_watermarks.take(id);
-        self.high_watermarks.keep(id, departed.handed.high_watermark().unwrap_or(i64::MAX));
-        self.high_watermarks.note_change();
+        self.storage.high_watermarks.take(id);
+        self.storage.high_watermarks.keep(id, departed.handed.high_watermark().unwrap_or(i64::MAX));
+        self.storage.high_watermarks.note_change();
     }
 
     /// Makes that state durable, so that a load after a crash does not use that of an earlier replica on this disk. Returns
     /// false if the disk is full.
     pub async fn checkpoint_arrival(&self) -> bool {
-        self.high_watermarks.write().await && self.lists.try_write().await
+        self.storage.high_watermarks.write().await && self.storage.lists.try_write().await
     }
 
     /// Loads a held partition, whose directory is in place now.
     pub fn complete_arrival(self: &Rc<Self>, id: PartitionId) {
-        if let Some(partition) = self.partitions.get(id) {
-            self.cleaner_queue.configured(id, partition.spec.borrow().config.compacted);
+        if let Some(partition) = self.common.partitions.get(id) {
+            self.storage.cleaner_queue.configured(id, partition.spec.borrow().config.compacted);
             self.loader.spawn_load(partition);
         }
     }
 
     /// Removes a held partition, whose move has failed. Returns its newest spec.
     pub fn cancel_arrival(&self, id: PartitionId) -> Option<PartitionSpec> {
-        let partition = self.partitions.remove(id)?;
-        self.partitions.moves_away(id, self.rt.now());
+        let partition = self.common.partitions.remove(id)?;
+        self.common.partitions.moves_away(id, self.common.rt.now());
         self.forget_state(id);
         // Not `NOT_LEADER_OR_FOLLOWER`, after which the records may be in the log.
         let refusal = AppendError::new(ErrorCode::KafkaStorageError, "the move to another disk has failed");
@@ -167,17 +167,17 @@ impl LogStore {
     /// An I/O error.
     pub async fn remove_departed(self: &Rc<Self>, departed: &Departed) -> Result<(), StoreError> {
         self.forget_state(departed.partition.id);
-        self.directories.remove_dir_of(&departed.partition, &departed.invalidated).await
+        self.storage.directories.remove_dir_of(&departed.partition, &departed.invalidated).await
     }
 
     fn forget_state(&self, id: PartitionId) {
         self.moves.move_is_over(id);
-        self.cleaner_queue.forget(id);
+        self.storage.cleaner_queue.forget(id);
         self.contents.forget_flushes(id);
-        self.states.forget(id);
-        self.lists.forget(id);
-        self.damage.forget(id);
-        self.high_watermarks.take(id);
-        self.high_watermarks.note_change();
+        self.storage.states.forget(id);
+        self.storage.lists.forget(id);
+        self.storage.damage.forget(id);
+        self.storage.high_watermarks.take(id);
+        self.storage.high_watermarks.note_change();
     }
 }

@@ -18,7 +18,7 @@ use std::rc::Rc;
 impl PartitionLog<'_> {
     /// Returns true if a corrupt partition is [given up](Self::give_up_damaged).
     pub fn is_given_up(self) -> bool {
-        self.with(|store, id| store.damage.is_given_up(id))
+        self.with(|store, id| store.storage.damage.is_given_up(id))
     }
 
     /// Returns the number of bytes in a log from `offset` on; 0 if the log is not loaded. Reads nothing, so the number
@@ -273,12 +273,12 @@ impl LogStore {
     /// Returns the partitions with other replicas whose files are corrupt: they cannot be loaded, or some of their old
     /// records cannot be read.
     pub fn damaged(&self) -> Vec<PartitionId> {
-        self.damage.damaged()
+        self.storage.damage.damaged()
     }
 
     /// Waits until another partition is found corrupt, or cannot be read, after this call.
     pub fn damage_found(&self) -> Notified<'_> {
-        self.damage.notified()
+        self.storage.damage.notified()
     }
 
     /// Sets aside the files of a follower that was given up, also if it is in use. Its log is empty then. `is_in_sync`

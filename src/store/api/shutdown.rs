@@ -36,9 +36,10 @@ impl LogStore {
         // This needs a task of its own: a timeout must not drop it halfway, because others may be waiting for
         // partitions that it has locked.
         let closing = self
+            .common
             .rt
             .spawn(TaskGroup::Requests, "close the store", async move { store.closer.close(Some(time / 4 * 3)).await });
-        match select(pin!(closing), pin!(self.rt.sleep(time))).await {
+        match select(pin!(closing), pin!(self.common.rt.sleep(time))).await {
             Either::Left((closed, _)) => closed,
             Either::Right(_) => self.closer.stop_now(),
         }
@@ -77,7 +78,7 @@ impl LogStore {
         for shard in found {
             let options = StoreOptions { shard, tidies_directory: shard == 0, ..options.clone() };
             let store = LogStore::open(runtime.clone(), options).await?;
-            store.lifecycle.set_draining();
+            store.common.lifecycle.set_draining();
             store.keep_unknown(|id| names(id).is_some());
             let ids = store.contents.ids();
             for spec in ids.into_iter().filter_map(names) {
@@ -85,17 +86,19 @@ impl LogStore {
             }
             store.assignments_complete();
             store.shutdown().await?;
-            if store.journal.all_live().next().is_some() {
-                if store.lifecycle.disk_was_full_recently() {
+            if store.storage.journal.all_live().next().is_some() {
+                if store.common.lifecycle.disk_was_full_recently() {
                     let cause = std::io::Error::from(std::io::ErrorKind::StorageFull);
-                    let error = IoError::new("move the journal to segments", cause).on(store.journal.dir());
+                    let error = IoError::new("move the journal to segments", cause).on(store.storage.journal.dir());
                     return Err(StoreError::io("change the number of cores")(error));
                 }
                 return Err(StoreError::Corrupt(format!(
                     "the journal of shard {shard} could not be moved to segments"
                 )));
             }
-            remove_drained(runtime, &root, &store.journal).await.map_err(StoreError::io("remove a drained journal"))?;
+            remove_drained(runtime, &root, &store.storage.journal)
+                .await
+                .map_err(StoreError::io("remove a drained journal"))?;
         }
         runtime.sync_dir(&root).await.map_err(StoreError::io("remove drained journals"))
     }

@@ -46,7 +46,7 @@ impl PartitionLog<'_> {
 impl LogStore {
     /// Returns the spec of a partition of this shard, if its topic is tiered.
     pub fn tiered_spec(&self, id: PartitionId) -> Option<PartitionSpec> {
-        let partition = self.partitions.get(id)?;
+        let partition = self.common.partitions.get(id)?;
         let spec = partition.spec.borrow();
         spec.config.tiering.is_some().then(|| spec.clone())
     }

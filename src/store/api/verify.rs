@@ -17,7 +17,11 @@ impl PartitionLog<'_> {
     /// Has this replica fetched again, if its segment with `offset` is still corrupt in a minute and the other replicas can spare it.
     pub fn report_corruption(self, offset: i64) {
         self.with(|store, id| {
-            store.partitions.get_active(id).map(|found| store.damage.read_has_failed(&found, offset, false))
+            store
+                .common
+                .partitions
+                .get_active(id)
+                .map(|found| store.storage.damage.read_has_failed(&found, offset, false))
         });
     }
 }

@@ -19,26 +19,18 @@ use crate::append::compressed_scans::{CompressedScans, SmallScans};
 use crate::append::registered_schemas::RegisteredSchemas;
 use crate::commit::Committer;
 use crate::common::Common;
-use crate::counters::Counters;
-use crate::lifecycle::Lifecycle;
-use crate::partition::map::Partitions;
 use crate::partition::pending_appends::{AnswerSender, AppendResult, Outcome, Payload};
 use crate::partition::{Partition, Phase};
 use crate::recovery::Loader;
-use crate::types::{AppendError, AppendOrigin, StoreOptions};
+use crate::types::{AppendError, AppendOrigin};
 use bytes::BytesMut;
 use coreline_formats::ids::PartitionId;
-use coreline_io::Runtime;
 use coreline_io::sync::{OneshotReceiver, oneshot};
 use std::rc::Rc;
 
 /// Validates appends, and passes them to their logs in order.
 pub(crate) struct Appender {
-    rt: Runtime,
-    options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle>,
-    partitions: Rc<Partitions>,
-    counters: Rc<Counters>,
+    common: Rc<Common>,
     commits: Rc<Committer>,
     loader: Rc<Loader>,
     schemas: RegisteredSchemas,
@@ -48,13 +40,9 @@ pub(crate) struct Appender {
 }
 
 impl Appender {
-    pub(crate) fn new(common: &Common, commits: &Rc<Committer>, loader: &Rc<Loader>) -> Rc<Self> {
+    pub(crate) fn new(common: &Rc<Common>, commits: &Rc<Committer>, loader: &Rc<Loader>) -> Rc<Self> {
         Rc::new(Self {
-            rt: common.rt.clone(),
-            options: Rc::clone(&common.options),
-            lifecycle: Rc::clone(&common.lifecycle),
-            partitions: Rc::clone(&common.partitions),
-            counters: Rc::clone(&common.counters),
+            common: Rc::clone(common),
             commits: Rc::clone(commits),
             loader: Rc::clone(loader),
             schemas: RegisteredSchemas::new(common.options.schemas.clone()),
@@ -84,16 +72,16 @@ impl Appender {
         payload: Payload<BytesMut>,
         origin: AppendOrigin,
     ) {
-        let Some(partition) = self.partitions.get_active(id) else {
-            sender.send(Err(self.partitions.unknown_partition(id)));
+        let Some(partition) = self.common.partitions.get_active(id) else {
+            sender.send(Err(self.common.partitions.unknown_partition(id)));
             return;
         };
-        if !self.lifecycle.is_open() {
+        if !self.common.lifecycle.is_open() {
             sender.send(Err(AppendError::stopping()));
             return;
         }
         if matches!(payload, Payload::Marker(_)) {
-            self.commits.favour(id, self.rt.now());
+            self.commits.favour(id, self.common.rt.now());
         }
         self.validate(partition, payload, origin, sender);
     }
@@ -104,7 +92,7 @@ impl Appender {
         let mut append = match outcome {
             Ok(append) => Some(append),
             Err((error, sender)) => {
-                self.counters.count_refused(partition.id.topic);
+                self.common.counters.count_refused(partition.id.topic);
                 sender.send(Err(error));
                 return;
             }
@@ -129,7 +117,8 @@ impl Appender {
 
     /// See [`crate::PartitionLog::takes_at_once`].
     pub(crate) fn takes_at_once(&self, id: PartitionId, records: &[u8]) -> bool {
-        self.partitions
+        self.common
+            .partitions
             .get_active(id)
             .is_some_and(|partition| partition.is_ready() && !self.has_to_wait(&partition, records))
     }

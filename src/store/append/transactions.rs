@@ -19,9 +19,9 @@ impl Appender {
             let mut wait = self.submit(marker.partition, Payload::Marker(marker), origin);
             let taken = (&mut wait).now_or_never().is_none();
             all &= taken;
-            if taken && self.options.markers_again.is_some() {
+            if taken && self.common.options.markers_again.is_some() {
                 let this = Rc::downgrade(self);
-                drop(self.rt.spawn(TaskGroup::Requests, "joined markers again", async move {
+                drop(self.common.rt.spawn(TaskGroup::Requests, "joined markers again", async move {
                     // Repeat a marker only if its group was committed. Otherwise the decision behind it was refused,
                     // too.
                     if let (Some(Ok(_)), Some(this)) = (wait.await, this.upgrade()) {
@@ -54,10 +54,10 @@ impl Appender {
 
     /// See [`StoreOptions::markers_again`](crate::types::StoreOptions::markers_again).
     fn repeat_markers(self: &Rc<Self>, markers: &[TxnMarker], origin: AppendOrigin) {
-        let Some(after) = self.options.markers_again else { return };
+        let Some(after) = self.common.options.markers_again else { return };
         let again: Vec<TxnMarker> = markers.iter().copied().filter(|marker| marker.v2).collect();
-        let (this, rt) = (Rc::downgrade(self), self.rt.clone());
-        drop(self.rt.spawn(TaskGroup::Requests, "markers again", async move {
+        let (this, rt) = (Rc::downgrade(self), self.common.rt.clone());
+        drop(self.common.rt.spawn(TaskGroup::Requests, "markers again", async move {
             rt.sleep(after).await;
             if let Some(this) = this.upgrade() {
                 // Drop the receivers: nobody waits for these results.
@@ -75,7 +75,7 @@ impl Appender {
         producer: TxnProducer,
         now_ms: i64,
     ) -> Result<TxnState, ReadError> {
-        if !self.lifecycle.is_open() {
+        if !self.common.lifecycle.is_open() {
             return Err(AppendError::stopped().into());
         }
         let partition = self.loader.loaded(id).await?;
@@ -83,7 +83,7 @@ impl Appender {
             return Err(not_leader().into());
         }
         let state = partition.with(|log| log.producers.txn_state(producer, now_ms));
-        state.ok_or_else(|| self.partitions.unknown_partition(id).into())
+        state.ok_or_else(|| self.common.partitions.unknown_partition(id).into())
     }
 
     /// See [`crate::PartitionLog::check_txn_batch`].
@@ -93,7 +93,7 @@ impl Appender {
         producer: (ProducerId, ProducerEpoch),
         guard: Option<VerificationGuard>,
     ) -> Result<(), ErrorCode> {
-        let partition = self.partitions.get_active(id);
+        let partition = self.common.partitions.get_active(id);
         let checked = partition.and_then(|p| p.with(|log| log.producers.check_without_sequence(producer, guard)));
         checked.unwrap_or(Ok(())).map_err(|refused| refused.code)
     }

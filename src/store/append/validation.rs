@@ -73,7 +73,7 @@ impl Appender {
         let place = partition.pending_appends.push(None);
         let is_light = partition.has_light_batches.get();
         let this = self.clone();
-        let _detached = self.rt.spawn(TaskGroup::Requests, "validate an append", async move {
+        let _detached = self.common.rt.spawn(TaskGroup::Requests, "validate an append", async move {
             let result = match checked {
                 Ok(result) => result,
                 Err(records) => this.check_heavy(&rules, records, is_light).await,
@@ -86,7 +86,7 @@ impl Appender {
             };
             *place.borrow_mut() = Some(outcome(result, txn, origin, sender));
             while let Some(mut outcome) = partition.pending_appends.take_ready() {
-                outcome.iter_mut().for_each(|append| append.entered = this.rt.now());
+                outcome.iter_mut().for_each(|append| append.entered = this.common.rt.now());
                 this.append_when_loaded(&partition, outcome);
             }
         });
@@ -108,7 +108,7 @@ impl Appender {
 
     async fn check_heavy(&self, rules: &Rules, records: BytesMut, is_light: bool) -> Result<Accepted, Refused> {
         let scans = if is_light { &self.light_scans } else { &self.heavy_scans };
-        let checked = match scans.scan(&self.rt, rules.intake(None), &records).await {
+        let checked = match scans.scan(&self.common.rt, rules.intake(None), &records).await {
             Some(found) => rules.intake(None).accept_scanned(records, found),
             None => Err(records),
         };
@@ -123,7 +123,7 @@ impl Appender {
         let rules = rules.clone();
         let work = move || rules.intake(schemas.as_deref()).accept(records);
         let failed = |_| Refused::new(ErrorCode::UnknownServerError, "failed to recompress the records");
-        self.options.helpers.run(work).await.map_err(failed).and_then(|result| result)
+        self.common.options.helpers.run(work).await.map_err(failed).and_then(|result| result)
     }
 
     /// Checks a batch with unknown schemas again, once the registry has told which ones are new.
@@ -133,7 +133,7 @@ impl Appender {
         rules: &Rules,
         Unregistered { batch, ids }: Unregistered,
     ) -> Result<Accepted, Refused> {
-        let registry = self.schemas.refresh(&self.rt, topic, &ids).await;
+        let registry = self.schemas.refresh(&self.common.rt, topic, &ids).await;
         let result = match self.check_at_once(rules.intake(None), batch) {
             Ok(result) => result,
             Err(records) => self.check_on_helper(rules, records).await,
@@ -141,11 +141,11 @@ impl Appender {
         let Err(Refused { unregistered: Some(Unregistered { ids, .. }), .. }) = &result else { return result };
         let why = match registry {
             Registry::Answers => {
-                self.schemas.record_miss(&self.rt, topic, registry, ids);
+                self.schemas.record_miss(&self.common.rt, topic, registry, ids);
                 return result;
             }
             Registry::IsSilent => {
-                self.schemas.record_miss(&self.rt, topic, registry, ids);
+                self.schemas.record_miss(&self.common.rt, topic, registry, ids);
                 format!("did not respond within {} ms", WAIT_MAX.as_millis())
             }
             Registry::IsNotAsked => "was queried for other schemas too recently".to_owned(),
@@ -161,7 +161,7 @@ impl Appender {
     /// True if these records do not reach the log within the call: their check takes long, or earlier appends wait.
     pub(super) fn has_to_wait(&self, partition: &Partition, records: &[u8]) -> bool {
         let spec = partition.spec.borrow();
-        let intake = intake_of(&spec, self.rt.wall_ms(), false);
+        let intake = intake_of(&spec, self.common.rt.wall_ms(), false);
         !partition.pending_appends.is_empty()
             || (intake.is_heavy(records) && self.small_scans.scan(&intake, records).is_none())
     }

@@ -27,12 +27,12 @@ impl BatchCache {
     pub(crate) fn keep_in_memory(self: &Rc<Self>, partition: &Rc<Partition>, runs: Vec<RunRef>) {
         let cache = &self.batches;
         cache.keep(partition, runs);
-        let Some(spare_memory) = &self.options.spare_memory else { return };
+        let Some(spare_memory) = &self.common.options.spare_memory else { return };
         if cache.bytes() <= CACHE_SMALL || cache.adapting.replace(true) {
             return;
         }
         let (this, spare_memory) = (self.clone(), spare_memory.clone());
-        drop(self.rt.spawn(TaskGroup::Background, "cache limit", async move {
+        drop(self.common.rt.spawn(TaskGroup::Background, "cache limit", async move {
             this.adapt_cache(spare_memory).await;
             this.batches.allow(usize::MAX);
             this.batches.adapting.set(false);
@@ -44,13 +44,13 @@ impl BatchCache {
         let cache = &self.batches;
         // The largest size since freed memory was given back.
         let mut highest = 0;
-        while self.lifecycle.is_open() {
+        while self.common.lifecycle.is_open() {
             let ask = spare_memory.clone();
-            let Ok(spare) = self.options.helpers.run(move || ask()).await else { return };
+            let Ok(spare) = self.common.options.helpers.run(move || ask()).await else { return };
             highest = highest.max(cache.bytes());
             cache.allow(next_limit(cache.bytes(), spare));
             while cache.evict_some(FREED_AT_ONCE) {
-                self.rt.yield_if_due().await;
+                self.common.rt.yield_if_due().await;
             }
             // The cache may also have shrunk by itself: the number of its batches is limited, and they became smaller.
             if cache.bytes() + GIVEN_BACK_AT_ONCE <= highest {
@@ -62,7 +62,7 @@ impl BatchCache {
                 return;
             }
             if is_small || !is_short {
-                self.rt.sleep(INTERVAL).await;
+                self.common.rt.sleep(INTERVAL).await;
             }
         }
     }

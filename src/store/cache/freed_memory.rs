@@ -26,14 +26,14 @@ impl BatchCache {
             return;
         }
         let this = self.clone();
-        drop(self.rt.spawn(TaskGroup::Background, "free memory", async move {
+        drop(self.common.rt.spawn(TaskGroup::Background, "free memory", async move {
             let freed = &this.batches.freed;
             while runs.len() > 0 {
                 freed.set(freed.get() + runs.free_some(FREED_AT_ONCE));
                 if freed.get() >= GIVEN_BACK_AT_ONCE {
                     this.give_back_memory().await;
                 } else {
-                    this.rt.yield_if_due().await;
+                    this.common.rt.yield_if_due().await;
                 }
             }
         }));
@@ -45,9 +45,9 @@ impl BatchCache {
         if self.batches.most() <= CACHE_SMALL {
             return;
         }
-        let Some(give_back) = self.options.give_back_memory else { return };
+        let Some(give_back) = self.common.options.give_back_memory else { return };
         // It fails only if it panics, and a panic ends the process.
-        let _ = self.options.helpers.run(give_back).await;
-        self.rt.sleep(PAUSE).await;
+        let _ = self.common.options.helpers.run(give_back).await;
+        self.common.rt.sleep(PAUSE).await;
     }
 }

@@ -12,27 +12,17 @@ mod freed_memory;
 
 use crate::cache::flushed_batches::FlushedBatches;
 use crate::common::Common;
-use crate::lifecycle::Lifecycle;
-use crate::types::StoreOptions;
-use coreline_io::Runtime;
 use std::rc::Rc;
 
 /// The cache of flushed batches of a shard, with the tasks that adapt its size and free its memory.
 pub(crate) struct BatchCache {
-    rt: Runtime,
-    options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle>,
+    common: Rc<Common>,
     batches: FlushedBatches,
 }
 
 impl BatchCache {
-    pub(crate) fn new(common: &Common) -> Rc<Self> {
-        Rc::new(Self {
-            rt: common.rt.clone(),
-            options: Rc::clone(&common.options),
-            lifecycle: Rc::clone(&common.lifecycle),
-            batches: FlushedBatches::new(common.options.cache_bytes_max),
-        })
+    pub(crate) fn new(common: &Rc<Common>) -> Rc<Self> {
+        Rc::new(Self { common: Rc::clone(common), batches: FlushedBatches::new(common.options.cache_bytes_max) })
     }
 
     pub(crate) fn batches(&self) -> &FlushedBatches {

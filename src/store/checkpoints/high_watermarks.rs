@@ -15,9 +15,7 @@
 //! `Flushed` entry follows the high watermark, and limits the proof. Older versions ignore that entry.
 
 use crate::common::Common;
-use crate::lifecycle::Lifecycle;
 use crate::partition::Partition;
-use crate::partition::map::Partitions;
 use crate::shared::startup_reads::Unclaimed;
 use crate::types::{Role, StoreError, StoreOptions};
 use bytes::{Buf, Bytes};
@@ -58,10 +56,7 @@ impl Checkpoint {
 
 /// The high watermarks of replicated partitions that are not loaded, and the task that writes the checkpoint of all.
 pub(crate) struct HighWatermarks {
-    rt: Runtime,
-    options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle>,
-    partitions: Rc<Partitions>,
+    common: Rc<Common>,
     /// What the files said at startup, until all partitions of the shard are assigned.
     saved: RefCell<Option<Unclaimed<SavedHighWatermarks>>>,
     /// High watermarks of partitions that are not loaded; `i64::MAX` if the log was the only one until then.
@@ -82,12 +77,9 @@ pub(crate) struct HighWatermarks {
 }
 
 impl HighWatermarks {
-    pub(crate) fn new(common: &Common, saved: Arc<SavedHighWatermarks>) -> Rc<Self> {
+    pub(crate) fn new(common: &Rc<Common>, saved: Arc<SavedHighWatermarks>) -> Rc<Self> {
         Rc::new(Self {
-            rt: common.rt.clone(),
-            options: Rc::clone(&common.options),
-            lifecycle: Rc::clone(&common.lifecycle),
-            partitions: Rc::clone(&common.partitions),
+            common: Rc::clone(common),
             saved: RefCell::new(Some(Unclaimed::new(saved))),
             unloaded: RefCell::default(),
             proof_limits: RefCell::default(),
@@ -100,7 +92,7 @@ impl HighWatermarks {
     }
 
     pub(crate) fn dir(&self) -> PathBuf {
-        self.options.data_dir.join("journal").join(DIRECTORY)
+        self.common.options.data_dir.join("journal").join(DIRECTORY)
     }
 
     /// Returns the offset that the log of a replica which is being loaded must reach according to its high watermark.
@@ -131,10 +123,10 @@ impl HighWatermarks {
 
     /// Writes checkpoints while high watermarks change, until the store has stopped.
     pub(crate) async fn run(self: Rc<Self>) {
-        while self.lifecycle.is_running() {
+        while self.common.lifecycle.is_running() {
             let woken = self.wake.notified();
             if self.has_changed.get() {
-                self.rt.sleep(WRITTEN_AFTER).await;
+                self.common.rt.sleep(WRITTEN_AFTER).await;
                 self.write().await;
             } else {
                 woken.await;
@@ -146,25 +138,28 @@ impl HighWatermarks {
     /// the error is logged, and the next checkpoint tries again.
     pub(crate) async fn write(&self) -> bool {
         let _turn = self.writing.acquire(1).await;
-        if self.lifecycle.is_draining() || !self.lifecycle.is_running() || !self.has_changed.replace(false) {
+        if self.common.lifecycle.is_draining()
+            || !self.common.lifecycle.is_running()
+            || !self.has_changed.replace(false)
+        {
             return true;
         }
-        let number = self.options.checkpoint_numbers.next();
+        let number = self.common.options.checkpoint_numbers.next();
         let bytes = finish(number, self.encode(number).await);
         let written: IoResult<()> = async {
             let dir = self.dir();
             if !self.has_directory.get() {
-                self.rt.create_dir_all(&dir).await?;
-                self.rt.sync_dir(&self.options.data_dir.join("journal")).await?;
+                self.common.rt.create_dir_all(&dir).await?;
+                self.common.rt.sync_dir(&self.common.options.data_dir.join("journal")).await?;
                 self.has_directory.set(true);
             }
-            let path = dir.join(format!("{FILE_PREFIX}{:04}", self.options.shard));
-            self.rt.write_large_file_atomic(&path, bytes.into()).await
+            let path = dir.join(format!("{FILE_PREFIX}{:04}", self.common.options.shard));
+            self.common.rt.write_large_file_atomic(&path, bytes.into()).await
         }
         .await;
         let had_failed = self.has_failed.replace(written.is_err());
         if let Err(error) = written {
-            self.lifecycle.check_device(&error);
+            self.common.lifecycle.check_device(&error);
             self.note_change();
             if !had_failed {
                 tracing::warn!(%error, "failed to write the high watermark checkpoint; the previous one remains in use");
@@ -175,12 +170,12 @@ impl HighWatermarks {
 
     async fn encode(&self, number: u64) -> FileBuilder {
         // With space for the headers and the padding of frames.
-        let mut found = FileBuilder::new(Lap(number), self.partitions.len() * (ENTRY_HEADER_LEN + 1) + BLOCK);
-        for partition in self.partitions.ids().filter_map(|id| self.partitions.get(id)) {
+        let mut found = FileBuilder::new(Lap(number), self.common.partitions.len() * (ENTRY_HEADER_LEN + 1) + BLOCK);
+        for partition in self.common.partitions.ids().filter_map(|id| self.common.partitions.get(id)) {
             if let Some(checkpoint) = self.entry_of(&partition) {
                 checkpoint.write(partition.id, &mut found);
             }
-            self.rt.yield_if_due().await;
+            self.common.rt.yield_if_due().await;
         }
         found
     }
@@ -251,7 +246,7 @@ impl HighWatermarks {
 
     /// Forgets the partitions that this shard does not have.
     pub(crate) fn keep_only(&self, is_here: impl Fn(PartitionId) -> bool) {
-        self.partitions.ids().for_each(|id| self.claim(id));
+        self.common.partitions.ids().for_each(|id| self.claim(id));
         self.saved.take();
         self.unloaded.borrow_mut().retain(|id, _| is_here(id));
         self.proof_limits.borrow_mut().retain(|id, _| is_here(id));

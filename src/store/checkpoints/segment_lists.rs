@@ -16,11 +16,9 @@
 
 use crate::checkpoints::high_watermarks::HighWatermarks;
 use crate::common::Common;
-use crate::lifecycle::Lifecycle;
 use crate::partition::Partition;
-use crate::partition::map::Partitions;
 use crate::shared::startup_reads::Unclaimed;
-use crate::types::{StoreError, StoreOptions};
+use crate::types::StoreError;
 use coreline_formats::id_map::{IdMap, walk};
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::partition_state::segment_list::{Encoder, SegmentList, decode};
@@ -39,10 +37,7 @@ const WRITTEN_EVERY: Duration = Duration::from_secs(300);
 
 /// The segment lists of a shard: those from the last write for partitions that are not loaded yet, and their file.
 pub(crate) struct SegmentLists {
-    rt: Runtime,
-    options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle>,
-    partitions: Rc<Partitions>,
+    common: Rc<Common>,
     high_watermarks: Rc<HighWatermarks>,
     /// The lists in the files, from when they are read until the shard has copied those of its partitions.
     in_files: RefCell<Option<Unclaimed<ListsInFiles>>>,
@@ -67,12 +62,9 @@ pub(crate) struct SegmentLists {
 }
 
 impl SegmentLists {
-    pub(crate) fn new(common: &Common, high_watermarks: &Rc<HighWatermarks>) -> Rc<Self> {
+    pub(crate) fn new(common: &Rc<Common>, high_watermarks: &Rc<HighWatermarks>) -> Rc<Self> {
         Rc::new(Self {
-            rt: common.rt.clone(),
-            options: Rc::clone(&common.options),
-            lifecycle: Rc::clone(&common.lifecycle),
-            partitions: Rc::clone(&common.partitions),
+            common: Rc::clone(common),
             high_watermarks: Rc::clone(high_watermarks),
             in_files: RefCell::default(),
             lists: RefCell::default(),
@@ -92,7 +84,7 @@ impl SegmentLists {
     /// stays: it is newer, even if a truncation has lowered its rank.
     fn claim(&self, id: PartitionId) {
         let mut in_files = self.in_files.borrow_mut();
-        let found = in_files.as_mut().and_then(|files| files.claim(id)?.of(id, self.options.shard));
+        let found = in_files.as_mut().and_then(|files| files.claim(id)?.of(id, self.common.options.shard));
         let Some(list) = found.filter(|_| !self.is_reset(id)) else { return };
         self.lists.borrow_mut().get_or_insert_with(id, || list.clone());
     }
@@ -104,7 +96,7 @@ impl SegmentLists {
 
     /// Drops the lists of partitions that this shard does not have, now that it knows its own.
     pub(crate) fn keep_only(&self, is_here: impl Fn(PartitionId) -> bool) {
-        self.partitions.ids().for_each(|id| self.claim(id));
+        self.common.partitions.ids().for_each(|id| self.claim(id));
         self.in_files.take();
         self.lists.borrow_mut().retain(|id, _| is_here(id));
         self.is_complete.set(true);
@@ -141,12 +133,12 @@ impl SegmentLists {
     }
 
     pub(crate) fn dir(&self) -> PathBuf {
-        self.options.data_dir.join(DIRECTORY)
+        self.common.options.data_dir.join(DIRECTORY)
     }
 
     /// Returns the name of this shard's file.
     fn file_name(&self) -> String {
-        format!("shard-{:04}", self.options.shard)
+        format!("shard-{:04}", self.common.options.shard)
     }
 
     /// Reads the lists of this shard's partitions, once.
@@ -155,8 +147,9 @@ impl SegmentLists {
             return Ok(());
         }
         let dir = self.dir();
-        let read = ListsInFiles::read(&self.rt, &dir);
-        let in_files = self.options.startup_reads.get(&self.rt, (&dir, self.options.shard), read).await;
+        let read = ListsInFiles::read(&self.common.rt, &dir);
+        let in_files =
+            self.common.options.startup_reads.get(&self.common.rt, (&dir, self.common.options.shard), read).await;
         if let Some(why) = &in_files.failure {
             // They were whole at startup, so this is the device. The next call tries again.
             let error = IoError::new("read", std::io::Error::other(why.clone()));
@@ -164,14 +157,14 @@ impl SegmentLists {
         }
         self.has_seen(in_files.generation);
         self.in_files.replace(Some(Unclaimed::new(in_files)));
-        for id in self.partitions.ids() {
+        for id in self.common.partitions.ids() {
             self.claim(id);
             // A log in memory is newer than its list.
-            if self.partitions.get(id).is_some_and(|partition| partition.is_ready()) {
+            if self.common.partitions.get(id).is_some_and(|partition| partition.is_ready()) {
                 self.keep_rewrite(id);
                 self.is_loaded(id);
             }
-            self.rt.yield_if_due().await;
+            self.common.rt.yield_if_due().await;
         }
         // The first partitions are loaded while others are still being assigned.
         if self.is_complete.get() {
@@ -208,7 +201,7 @@ impl SegmentLists {
 
     /// Writes the lists if the last write is long enough ago.
     pub(crate) async fn write_if_due(&self) {
-        if self.rt.now().since(self.written.get()) >= WRITTEN_EVERY {
+        if self.common.rt.now().since(self.written.get()) >= WRITTEN_EVERY {
             self.write().await;
         }
     }
@@ -244,7 +237,7 @@ impl SegmentLists {
     /// Waits for the turn, and writes the lists if that `is_needed` still. A write that began after the call was for
     /// this caller, too. If it has failed, there is still no space.
     async fn write_shared(&self, is_needed: impl Fn() -> bool) {
-        let asked = self.rt.now();
+        let asked = self.common.rt.now();
         let _turn = self.turn.acquire(1).await;
         if is_needed() && self.written.get() <= asked {
             self.write_locked().await;
@@ -254,7 +247,7 @@ impl SegmentLists {
     /// Returns what the file is to say about a partition, and with which generation.
     fn list_to_write(&self, id: PartitionId) -> Option<(i64, SegmentList)> {
         let older = || self.saved(id);
-        let Some(partition) = self.partitions.get(id) else {
+        let Some(partition) = self.common.partitions.get(id) else {
             // Partitions that are not assigned yet keep their lists. They keep their generations, too: another shard may
             // have the partition, and a newer list.
             let list = older().filter(|_| !self.is_complete.get())?;
@@ -278,10 +271,10 @@ impl SegmentLists {
 
     /// See [`Self::try_write`]. The caller has the turn.
     async fn write_locked(&self) -> bool {
-        if self.lifecycle.is_draining() || !self.lifecycle.is_running() {
+        if self.common.lifecycle.is_draining() || !self.common.lifecycle.is_running() {
             return false;
         }
-        self.written.set(self.rt.now());
+        self.written.set(self.common.rt.now());
         let reset = self.reset.borrow().clone();
         // Nor may a load after a crash take the high watermark of an earlier replica for that of the new one.
         if !reset.is_empty() && !self.high_watermarks.write().await {
@@ -295,24 +288,29 @@ impl SegmentLists {
             if let Some(in_files) = in_files {
                 for id in walk(|last| in_files.best.after(last)) {
                     self.claim(id);
-                    self.rt.yield_if_due().await;
+                    self.common.rt.yield_if_due().await;
                 }
             }
-            let mut lists = Encoder::with_capacity(self.partitions.len());
+            let mut lists = Encoder::with_capacity(self.common.partitions.len());
             // One walk through both, because partitions may be assigned during its pauses.
-            let after = |last| self.partitions.after(last).into_iter().chain(self.after(last)).min();
+            let after = |last| self.common.partitions.after(last).into_iter().chain(self.after(last)).min();
             for id in walk(after) {
                 if let Some((generation, list)) = self.list_to_write(id) {
                     lists.push(generation, id, &list);
                 }
-                self.rt.yield_if_due().await;
+                self.common.rt.yield_if_due().await;
             }
             let bytes = lists.finish();
             let dir = self.dir();
-            self.rt.create_dir_all(&dir).await.map_err(StoreError::io("write the segment lists"))?;
-            self.rt.sync_dir(&self.options.data_dir).await.map_err(StoreError::io("write the segment lists"))?;
+            self.common.rt.create_dir_all(&dir).await.map_err(StoreError::io("write the segment lists"))?;
+            self.common
+                .rt
+                .sync_dir(&self.common.options.data_dir)
+                .await
+                .map_err(StoreError::io("write the segment lists"))?;
             let path = dir.join(self.file_name());
-            self.rt
+            self.common
+                .rt
                 .write_large_file_atomic(&path, bytes.into())
                 .await
                 .map_err(StoreError::io("write the segment lists"))
@@ -327,7 +325,7 @@ impl SegmentLists {
                 if let StoreError::Io { source, .. } = &error
                     && self.is_read.get()
                 {
-                    self.lifecycle.check_device(source);
+                    self.common.lifecycle.check_device(source);
                 }
                 // Only the first time: while a replica waits for it, the write is tried again every second.
                 if !self.has_failed.replace(true) {

@@ -14,7 +14,7 @@ impl Committer {
     /// another broker leads it.
     pub(crate) fn append_to_log(self: &Rc<Self>, partition: &Rc<Partition>, append: QueuedAppend) {
         let QueuedAppend { payload, origin, entered, sender } = append;
-        if !self.lifecycle.is_open() {
+        if !self.common.lifecycle.is_open() {
             sender.send(Err(AppendError::stopping()));
             return;
         }
@@ -34,7 +34,7 @@ impl Committer {
                 let producers = log.producers.states().len();
                 let done = match payload {
                     Payload::Mirrored(batches) => {
-                        self.space.admit(&spec.topic, Space::BelowReserve)?;
+                        self.storage.space.admit(&spec.topic, Space::BelowReserve)?;
                         log.append_mirrored(&spec, *batches, origin.now_ms)?
                     }
                     // A coordinator may have added the partition to a transaction, which cannot have records here.
@@ -42,16 +42,17 @@ impl Committer {
                     // The handler has seen a promotion that this shard has not applied yet. The client tries again.
                     Payload::Batch(..) if spec.config.is_mirrored => return Err(not_leader()),
                     Payload::Batch(accepted, txn) => {
-                        self.space
+                        self.storage
+                            .space
                             .admit(&spec.topic, Space::BelowReserve)
                             .inspect_err(|_| log.producers.refuse(&accepted.header))?;
-                        let expired_ms = origin.now_ms.saturating_sub(self.options.producer_id_expiration_ms);
+                        let expired_ms = origin.now_ms.saturating_sub(self.common.options.producer_id_expiration_ms);
                         let resumes = partition.resumes(log, &accepted.header, expired_ms)?;
                         log.append(&spec, accepted, &origin, txn, resumes)?
                     }
                     Payload::Marker(marker) => log.append_marker(&spec, &marker, &origin)?,
                 };
-                self.counters.add_producers(log.producers.states().len().saturating_sub(producers));
+                self.common.counters.add_producers(log.producers.states().len().saturating_sub(producers));
                 let sender = sender.take().expect("not answered yet");
                 let for_all =
                     origin.acks == Acks::All || spec.role == Role::Leader && self.hooks().is_handed_over(partition.id);
@@ -61,24 +62,24 @@ impl Committer {
             })
         };
         match result {
-            None => answer_error(sender, self.partitions.unknown_partition(partition.id)),
+            None => answer_error(sender, self.common.partitions.unknown_partition(partition.id)),
             Some(Err(error)) => {
-                self.counters.count_refused(partition.id.topic);
+                self.common.counters.count_refused(partition.id.topic);
                 answer_error(sender, error);
             }
             Some(Ok(done)) => {
                 if let Some(bytes) = done.added {
-                    self.counters.count(|s| {
+                    self.common.counters.count(|s| {
                         s.batches += 1;
                         s.bytes += bytes as u64;
                         s.copied_bytes += if bytes < OWNED_BYTES_MIN { bytes as u64 } else { 0 };
                     });
                     let records = done.end - done.appended.base_offset.0;
-                    self.counters.count_appended(partition.id.topic, bytes, records);
+                    self.common.counters.count_appended(partition.id.topic, bytes, records);
                     self.gathered(bytes);
-                    self.space.appended(bytes);
+                    self.storage.space.appended(bytes);
                 }
-                self.activity.was_used(partition.id, done.added.unwrap_or(0), 0);
+                self.common.activity.was_used(partition.id, done.added.unwrap_or(0), 0);
                 self.queue_commit(partition);
             }
         }

@@ -31,12 +31,12 @@ impl Committer {
         waiting: usize,
         is_alone: impl FnOnce() -> bool,
     ) -> bool {
-        let least = self.options.direct_bytes_min;
+        let least = self.common.options.direct_bytes_min;
         // Invalidating a partition's state takes another sync, which pays only if more appends follow.
         let is_in_use = |log: &Log| log.journaled_bytes() > 0 || !partition.has_checkpoint.get();
         waiting >= least
             || waiting >= least / 2
-                && (self.share().is_some() || is_alone() && !self.flush_queue.has_direct_write())
+                && (self.share().is_some() || is_alone() && !self.storage.flush_queue.has_direct_write())
                 && partition.spec.borrow().config.durability == Durability::Durable
                 && partition.with(|log| is_in_use(log) && log.lacks_only_batches()) == Some(true)
     }
@@ -53,10 +53,10 @@ impl Committer {
             self.queue.direct_bytes.set(self.queue.direct_bytes.get() + bytes);
             self.at_device(share, bytes, has_waited || end < log_end)
         });
-        self.counters.count(|s| s.direct_writes += 1);
-        self.states.needs_checkpoint(&partition);
+        self.common.counters.count(|s| s.direct_writes += 1);
+        self.storage.states.needs_checkpoint(&partition);
         let this = self.clone();
-        drop(self.rt.spawn(TaskGroup::Replication, "direct write", async move {
+        drop(self.common.rt.spawn(TaskGroup::Replication, "direct write", async move {
             this.direct(&partition, end, bytes, at_device).await;
         }));
     }
@@ -68,11 +68,14 @@ impl Committer {
             return;
         }
         let this = Rc::clone(self);
-        drop(self.rt.spawn(TaskGroup::Flush, "record direct writes", async move {
-            this.rt.sleep(NOTED_AFTER).await;
+        drop(self.common.rt.spawn(TaskGroup::Flush, "record direct writes", async move {
+            this.common.rt.sleep(NOTED_AFTER).await;
             this.queue.notes_are_timed.set(false);
             // On a full disk, the journal needs its space for entries that free some.
-            if this.lifecycle.is_open() && !this.lifecycle.disk_is_full() && this.journal.has_flushed() {
+            if this.common.lifecycle.is_open()
+                && !this.common.lifecycle.disk_is_full()
+                && this.storage.journal.has_flushed()
+            {
                 this.queue.notes_are_due.set(true);
                 this.queue.wake.notify_all();
             }
@@ -85,9 +88,9 @@ impl Committer {
             let spec = partition.spec.borrow().clone();
             partition.with(|log| (log.needs_sync(&spec, end), log.ends().committed.0)).unwrap_or((true, end))
         };
-        let (began, _timed) = (self.rt.now(), self.write_times.begin(|| self.rt.now().since_start()));
-        let result = self.segments.write_out(partition, Limit::To(end), sync).await;
-        let (done, partitions, bytes_written) = (self.rt.now(), 1, bytes as u64);
+        let (began, _timed) = (self.common.rt.now(), self.write_times.begin(|| self.common.rt.now().since_start()));
+        let result = self.storage.segments.write_out(partition, Limit::To(end), sync).await;
+        let (done, partitions, bytes_written) = (self.common.rt.now(), 1, bytes as u64);
         let times = CommitTimes { began, done, partitions, bytes: bytes_written, ..CommitTimes::default() };
         if let Some(at_device) = at_device {
             self.queue.direct_bytes.set(self.queue.direct_bytes.get() - bytes);
@@ -97,7 +100,7 @@ impl Committer {
         }
         let progress = match result {
             Ok(()) => {
-                self.budget.committed(began, done);
+                self.common.budget.committed(began, done);
                 if !sync {
                     self.note_direct_unsynced(partition, end, bytes);
                 } else if partition.spec.borrow().role == Role::Alone {
@@ -106,19 +109,19 @@ impl Committer {
                 partition.with(|log| log.direct_done(end, bytes, times))
             }
             Err(error) if error.kind == IoErrorKind::StorageFull => {
-                self.lifecycle.space_ran_out("segment", &error);
+                self.common.lifecycle.space_ran_out("segment", &error);
                 partition.with(|log| log.direct_failed(end, times, (DISK_FULL_CODE, &error.to_string())))
             }
             Err(_) => None,
         };
         let runs = partition.with(|log| log.newly_cached(committed)).unwrap_or_default();
-        self.cache.keep_in_memory(partition, runs);
+        self.storage.cache.keep_in_memory(partition, runs);
         if let Some(progress) = progress {
             self.report(partition, &progress);
         }
         self.arm_age_flush();
         partition.changed.notify_all();
-        self.lifecycle.progressed();
+        self.common.lifecycle.progressed();
         // The journal's writer may be busy with a group commit, and the window must not stay empty until then.
         let waiting = partition.with(|log| if log.is_idle() { log.bytes_to_submit() } else { 0 });
         let is_large =

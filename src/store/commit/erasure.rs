@@ -75,7 +75,7 @@ impl Committer {
 
     /// Notes that the journal's records of a partition do not count any more.
     pub(super) fn note_released(self: &Rc<Self>, id: PartitionId) {
-        if self.partitions.get(id).is_some_and(|partition| partition.leaving.get()) {
+        if self.common.partitions.get(id).is_some_and(|partition| partition.leaving.get()) {
             self.erasures.moved.borrow_mut().insert(id.topic);
         } else {
             self.erase_deleted();
@@ -99,7 +99,7 @@ impl Committer {
     pub(crate) fn journal_erasure(&self) -> JournalErasure {
         match self.erasures.is_requested() {
             false => JournalErasure::Done,
-            true if self.erasures.is_failing.get() || !self.lifecycle.is_open() => JournalErasure::Failing,
+            true if self.erasures.is_failing.get() || !self.common.lifecycle.is_open() => JournalErasure::Failing,
             true => JournalErasure::Pending,
         }
     }
@@ -109,7 +109,11 @@ impl Committer {
         if self.erasures.deleted.get() <= self.erasures.done.get() && !self.erasures.is_requested() {
             return;
         }
-        let erased = self.journal.overwrite_all(|| deadline.is_none_or(|deadline| self.rt.now() < deadline)).await;
+        let erased = self
+            .storage
+            .journal
+            .overwrite_all(|| deadline.is_none_or(|deadline| self.common.rt.now() < deadline))
+            .await;
         if let Err(WriteSyncError::Write(error) | WriteSyncError::Sync(error)) = erased {
             tracing::warn!(%error, "failed to overwrite deleted records in the journal; will retry after the next startup");
         }
@@ -120,8 +124,8 @@ impl Committer {
         let Erasures { caused, done, .. } = &self.erasures;
         if caused.replace(caused.get() + 1) == done.get() {
             // Not in the task: a new journal gets its first records before that runs, and has nothing to erase.
-            self.journal.begin_erasure();
-            drop(self.rt.spawn(TaskGroup::Background, "journal erasure", Rc::clone(self).erase(caused.get())));
+            self.storage.journal.begin_erasure();
+            drop(self.common.rt.spawn(TaskGroup::Background, "journal erasure", Rc::clone(self).erase(caused.get())));
         }
         caused.get()
     }
@@ -130,9 +134,9 @@ impl Committer {
     async fn erase(self: Rc<Self>, mut covers: u64) {
         let Erasures { caused, done, requested, on_request, .. } = &self.erasures;
         loop {
-            if !self.erasures.is_requested() && self.journal.erasure_step().is_some() {
-                let delay = DELAY + STAGGER * u32::from(self.options.shard % STAGGERED_SHARDS);
-                select(pin!(on_request.notified()), pin!(self.rt.sleep(delay))).await;
+            if !self.erasures.is_requested() && self.storage.journal.erasure_step().is_some() {
+                let delay = DELAY + STAGGER * u32::from(self.common.options.shard % STAGGERED_SHARDS);
+                select(pin!(on_request.notified()), pin!(self.common.rt.sleep(delay))).await;
             }
             if requested.get() <= covers {
                 if !self.overwrite_old_bytes().await {
@@ -144,25 +148,29 @@ impl Committer {
                 return;
             }
             covers = caused.get();
-            self.journal.begin_erasure();
+            self.storage.journal.begin_erasure();
         }
     }
 
     /// Completes the erasure that has begun. Returns false if the store closes first.
     async fn overwrite_old_bytes(&self) -> bool {
-        let job = self.options.jobs.track(Kind::Compaction, format!("the journal of core {}", self.options.shard));
-        while self.lifecycle.is_open() {
-            let Some(step) = self.journal.erasure_step() else { return true };
+        let job = self
+            .common
+            .options
+            .jobs
+            .track(Kind::Compaction, format!("the journal of core {}", self.common.options.shard));
+        while self.common.lifecycle.is_open() {
+            let Some(step) = self.storage.journal.erasure_step() else { return true };
             job.working();
             let taken = self.take_erasure_step(step).await;
             self.erasures.is_failing.set(taken.is_err());
             match taken {
                 Ok(()) if matches!(step, ErasureStep::Overwrite(_)) => job.advanced(),
-                Ok(()) => self.rt.sleep(POLL_INTERVAL).await,
+                Ok(()) => self.common.rt.sleep(POLL_INTERVAL).await,
                 Err(error) => {
                     let cause = format!("erased records cannot be overwritten: {error}");
                     job.waits_for(cause, "check the disk and its free space");
-                    self.rt.sleep(RETRY_AFTER).await;
+                    self.common.rt.sleep(RETRY_AFTER).await;
                 }
             }
         }
@@ -172,20 +180,22 @@ impl Committer {
     async fn take_erasure_step(&self, step: ErasureStep) -> Result<(), IoError> {
         match step {
             ErasureStep::Overwrite(file) => {
-                let began = self.rt.now();
-                match self.journal.overwrite_next(file).await {
+                let began = self.common.rt.now();
+                match self.storage.journal.overwrite_next(file).await {
                     Ok(()) => {}
                     Err(WriteSyncError::Write(error)) => return Err(error),
                     Err(WriteSyncError::Sync(error)) => {
-                        self.lifecycle.die(FatalReason::JournalSync, &error);
+                        self.common.lifecycle.die(FatalReason::JournalSync, &error);
                         return Err(error);
                     }
                 }
-                self.rt.sleep(self.rt.now().since(began) * PAUSE_FACTOR).await;
+                self.common.rt.sleep(self.common.rt.now().since(began) * PAUSE_FACTOR).await;
             }
             // The current file may have the last blocks for the entries that free space, so its lap must not end.
-            _ if self.lifecycle.disk_is_full() => return Err(storage_full()),
-            ErasureStep::Flush => self.flush_queue.start_pass(|last| self.journal.oldest_live_after(last)),
+            _ if self.common.lifecycle.disk_is_full() => return Err(storage_full()),
+            ErasureStep::Flush => {
+                self.storage.flush_queue.start_pass(|last| self.storage.journal.oldest_live_after(last))
+            }
             ErasureStep::NewLap => {
                 self.queue.wants_new_lap.set(true);
                 self.queue.wake.notify_all();

@@ -67,27 +67,27 @@ impl Drop for AtDevice {
 impl Committer {
     /// See [`crate::PartitionLog::favour`].
     pub(crate) fn favour(&self, id: PartitionId, now: Monotonic) {
-        if let Some(partition) = self.partitions.get_active(id) {
+        if let Some(partition) = self.common.partitions.get_active(id) {
             partition.has_light_batches.set(true);
-            self.options.disk.note_light_client(now);
+            self.common.options.disk.note_light_client(now);
         }
     }
 
     pub(crate) fn has_light_clients(&self) -> bool {
-        self.options.disk.window(self.rt.now()).is_some()
+        self.common.options.disk.window(self.common.rt.now()).is_some()
     }
 
     /// Returns `None` if heavy clients may use the disk as they like.
     pub(super) fn share(&self) -> Option<Share> {
-        let now = self.rt.now();
-        let window = self.options.disk.window(now).filter(|_| self.lifecycle.is_open())?;
+        let now = self.common.rt.now();
+        let window = self.common.options.disk.window(now).filter(|_| self.common.lifecycle.is_open())?;
         let phase = Phase::at(now.since_start());
-        Some(Share { phase, window: phase.of(window.min(self.options.window_bytes_max)) })
+        Some(Share { phase, window: phase.of(window.min(self.common.options.window_bytes_max)) })
     }
 
     /// Counts a write of heavy clients. `is_limited`: it would have been larger or earlier without the window.
     pub(super) fn at_device(&self, share: Share, bytes: usize, is_limited: bool) -> AtDevice {
-        let disk = self.options.disk.clone();
+        let disk = self.common.options.disk.clone();
         let beside = disk.write_begins(bytes);
         AtDevice { disk, phase: share.phase, bytes, beside: is_limited.then_some(beside) }
     }
@@ -95,9 +95,9 @@ impl Committer {
     /// Returns true if heavy clients must wait for flushes. Otherwise they would fill the journal, and all clients would wait.
     pub(super) fn holds_back_heavy(&self) -> bool {
         // On a full disk no flush frees anything, and a ring that may grow needs none.
-        self.flush_queue.is_short_of_space()
-            && !self.lifecycle.disk_is_full()
-            && !self.journal.has_earned_file()
+        self.storage.flush_queue.is_short_of_space()
+            && !self.common.lifecycle.disk_is_full()
+            && !self.storage.journal.has_earned_file()
             && self.share().is_some()
     }
 
@@ -111,7 +111,7 @@ impl Committer {
     /// Starts the direct writes that fit into the window. If some do not, another write is in progress, and calls this again
     /// with `have_waited`.
     pub(super) fn start_queued_direct(self: &Rc<Self>, have_waited: bool) {
-        while self.lifecycle.is_running() {
+        while self.common.lifecycle.is_running() {
             let (share, busy) = (self.share(), self.queue.direct_bytes.get());
             let fits = |partition: &mut Rc<Partition>| {
                 let Some(share) = share else { return true };

@@ -65,16 +65,18 @@ impl Committer {
                     tracing::warn!(%error, "failed to preallocate the journal: no disk space");
                 }
             }
-            WriteSyncError::Write(error) => self.lifecycle.die(FatalReason::JournalWrite, error),
-            WriteSyncError::Sync(error) => self.lifecycle.die(FatalReason::JournalSync, error),
+            WriteSyncError::Write(error) => self.common.lifecycle.die(FatalReason::JournalWrite, error),
+            WriteSyncError::Sync(error) => self.common.lifecycle.die(FatalReason::JournalSync, error),
         }
     }
 
     /// Starts to [preallocate](crate::journal::Journal::preallocate) the journal in the background.
     pub(crate) fn preallocate_journal(self: &Rc<Self>) {
         let (this, other) = (Rc::clone(self), Rc::clone(self));
-        drop(self.rt.spawn(TaskGroup::Background, "journal preallocation", async move {
-            if let Err(error) = this.journal.preallocate(&this.lifecycle, move |e| other.fill_failed(&e)).await {
+        drop(self.common.rt.spawn(TaskGroup::Background, "journal preallocation", async move {
+            if let Err(error) =
+                this.storage.journal.preallocate(&this.common.lifecycle, move |e| other.fill_failed(&e)).await
+            {
                 this.fill_failed(&error);
             }
         }));
@@ -99,11 +101,11 @@ impl Committer {
         match entry {
             Entry::Truncate { .. } => {
                 let written = self.try_journal_entry(entry.clone()).await;
-                if written.is_ok() || !self.lifecycle.disk_is_full() {
+                if written.is_ok() || !self.common.lifecycle.disk_is_full() {
                     return written;
                 }
-                let _alone = self.reserve.use_alone().await;
-                self.reserve.spend_half(&self.rt, &self.lifecycle).await;
+                let _alone = self.storage.reserve.use_alone().await;
+                self.storage.reserve.spend_half(&self.common.rt, &self.common.lifecycle).await;
                 // Another truncation may have spent that half, and left some of it.
                 self.try_journal_entry(entry).await
             }
@@ -116,12 +118,12 @@ impl Committer {
     /// its state checkpoint first: if the partition comes back, its files are different.
     pub(crate) async fn journal_deletion(self: &Rc<Self>, partition: PartitionId) -> Result<Invalidated, ErrorCode> {
         self.with_reserve(async || {
-            if !self.lifecycle.is_open() {
+            if !self.common.lifecycle.is_open() {
                 return Err(ErrorCode::KafkaStorageError);
             }
-            let invalidated = match self.states.invalidate_removed(partition).await {
+            let invalidated = match self.storage.states.invalidate_removed(partition).await {
                 Ok(invalidated) => invalidated,
-                Err(error) => self.states.remove_if_disk_full(&error).await?,
+                Err(error) => self.storage.states.remove_if_disk_full(&error).await?,
             };
             self.try_journal_entry(Entry::Deleted { partition }).await?;
             self.note_released(partition);
@@ -132,20 +134,20 @@ impl Committer {
 
     /// Runs a write that will free disk space. If the disk is full, spends the reserve and tries once more.
     async fn with_reserve<T>(&self, write: impl AsyncFn() -> Result<T, ErrorCode>) -> Result<T, ErrorCode> {
-        let times_spent = self.reserve.times_spent();
+        let times_spent = self.storage.reserve.times_spent();
         let written = write().await;
-        if written.is_ok() || !self.lifecycle.disk_is_full() {
+        if written.is_ok() || !self.common.lifecycle.disk_is_full() {
             return written;
         }
-        let _alone = self.reserve.use_alone().await;
+        let _alone = self.storage.reserve.use_alone().await;
         // Another entry may have spent the reserve meanwhile, and left some of it.
-        let has_room =
-            self.reserve.times_spent() > times_spent || self.reserve.spend_and_renew(&self.rt, &self.lifecycle).await;
+        let has_room = self.storage.reserve.times_spent() > times_spent
+            || self.storage.reserve.spend_and_renew(&self.common.rt, &self.common.lifecycle).await;
         if has_room { write().await } else { written }
     }
 
     async fn try_journal_entry(self: &Rc<Self>, entry: Entry) -> Result<(), ErrorCode> {
-        if !self.lifecycle.is_open() {
+        if !self.common.lifecycle.is_open() {
             return Err(ErrorCode::KafkaStorageError);
         }
         if let Entry::LogStart { partition, .. } = entry {
@@ -156,7 +158,7 @@ impl Committer {
         self.hurry_commit();
         self.queue.wake.notify_all();
         // The writer may wait for space that only this entry makes: see `holds_up_flushes`.
-        self.journal.changed().notify_all();
+        self.storage.journal.changed().notify_all();
         receiver.await.unwrap_or(Err(ErrorCode::KafkaStorageError))
     }
 
@@ -164,11 +166,11 @@ impl Committer {
     pub(crate) async fn run(self: Rc<Self>) {
         loop {
             self.wait_for_work().await;
-            if !self.lifecycle.is_running() {
+            if !self.common.lifecycle.is_running() {
                 return;
             }
             // Waiting for space in the journal counts, too: that is how a hung flush stalls producers.
-            let _timed = self.write_times.begin(|| self.rt.now().since_start());
+            let _timed = self.write_times.begin(|| self.common.rt.now().since_start());
             self.sync_if_due().await;
             if !self.has_work() {
                 continue;
@@ -178,7 +180,7 @@ impl Committer {
             self.wait_for_flush_room().await;
             let mut group = self.take_group();
             let wants_new_lap = self.queue.wants_new_lap.get();
-            let begins_lap = wants_new_lap && self.journal.end_lap();
+            let begins_lap = wants_new_lap && self.storage.journal.end_lap();
             group.sync |= begins_lap;
             if begins_lap || !group.frame.is_empty() {
                 self.commit(group).await;
@@ -188,8 +190,8 @@ impl Committer {
                 self.queue.wants_new_lap.set(false);
             }
             self.queue.busy.set(false);
-            self.last_commit.set(Some(self.rt.now()));
-            self.lifecycle.progressed();
+            self.last_commit.set(Some(self.common.rt.now()));
+            self.common.lifecycle.progressed();
         }
     }
 
@@ -204,25 +206,25 @@ impl Committer {
     }
 
     async fn wait_for_work(&self) {
-        while !self.has_work() && self.lifecycle.is_running() {
+        while !self.has_work() && self.common.lifecycle.is_running() {
             let woken = self.queue.wake.notified();
             let is_held_back = !self.queue.heavy.borrow().is_empty();
             let Some(due) = self.queue.sync_due.get().or(is_held_back.then_some(Monotonic { nanos: u64::MAX })) else {
                 woken.await;
                 continue;
             };
-            let now = self.rt.now();
+            let now = self.common.rt.now();
             if due <= now {
                 return;
             }
             if is_held_back {
-                let progress = self.lifecycle.next_progress();
-                self.flush_queue.start_pass(|last| self.journal.oldest_live_after(last));
-                let timer = self.rt.sleep(due.since(now).min(HELD_BACK_CHECK));
+                let progress = self.common.lifecycle.next_progress();
+                self.storage.flush_queue.start_pass(|last| self.storage.journal.oldest_live_after(last));
+                let timer = self.common.rt.sleep(due.since(now).min(HELD_BACK_CHECK));
                 select(select(pin!(woken), pin!(progress)), pin!(timer)).await;
                 continue;
             }
-            let timer = self.rt.sleep(due.since(now));
+            let timer = self.common.rt.sleep(due.since(now));
             if let Either::Right(_) = select(pin!(woken), pin!(timer)).await {
                 return;
             }
@@ -230,18 +232,19 @@ impl Committer {
     }
 
     fn lacks_flush_room(&self) -> bool {
-        self.journal.pending().unflushed() > self.options.unflushed_bytes_max
+        self.storage.journal.pending().unflushed() > self.common.options.unflushed_bytes_max
     }
 
     /// Back-pressure: waits while too many acknowledged bytes are not in segments.
     async fn wait_for_flush_room(&self) {
         while self.lacks_flush_room()
-            && self.lifecycle.is_running()
-            && !self.lifecycle.disk_is_full()
+            && self.common.lifecycle.is_running()
+            && !self.common.lifecycle.disk_is_full()
             && !self.holds_up_flushes(&[])
         {
-            let (changed, progress) = (self.journal.changed().notified(), self.lifecycle.next_progress());
-            self.flush_queue.start_pass(|last| self.journal.live_after(last));
+            let (changed, progress) =
+                (self.storage.journal.changed().notified(), self.common.lifecycle.next_progress());
+            self.storage.flush_queue.start_pass(|last| self.storage.journal.live_after(last));
             select(pin!(changed), pin!(progress)).await;
         }
     }
@@ -249,12 +252,12 @@ impl Committer {
     /// Takes what waits: small amounts of a partition go into the group's frame, large ones directly to the segment.
     fn take_group(self: &Rc<Self>) -> Group {
         let frame = FrameBuilder::reusing(self.queue.frame_memory.take());
-        let frame = frame.after_unsynced(self.journal.unsynced_frames());
+        let frame = frame.after_unsynced(self.storage.journal.unsynced_frames());
         let mut group = Group { frame, ..Group::default() };
         // On a full disk, entries that may free space get a frame of their own, because a small frame may still find
         // space. And no records pass the back-pressure together with an entry.
-        let alone =
-            (self.lifecycle.disk_is_full() || self.lacks_flush_room()) && !self.queue.control.borrow().is_empty();
+        let alone = (self.common.lifecycle.disk_is_full() || self.lacks_flush_room())
+            && !self.queue.control.borrow().is_empty();
         if !alone {
             self.take_joined(&mut group);
             self.take_waiting(&mut group);
@@ -265,18 +268,22 @@ impl Committer {
         let mut control = self.queue.control.borrow_mut();
         let notes_are_due = self.queue.notes_are_due.take();
         if !group.frame.is_empty() || !control.is_empty() || notes_are_due {
-            let now = |id| self.partitions.get(id)?.with(|log| (log.synced_end(), log.mark()));
-            self.journal.encode_flushed(&mut group.frame, self.options.group_bytes_max / FLUSHED_PART, now);
+            let now = |id| self.common.partitions.get(id)?.with(|log| (log.synced_end(), log.mark()));
+            self.storage.journal.encode_flushed(
+                &mut group.frame,
+                self.common.options.group_bytes_max / FLUSHED_PART,
+                now,
+            );
         }
         if notes_are_due && !group.frame.is_empty() {
             // No append waits for a sync that it does not need.
             group.sync |= group.members.is_empty();
-            self.queue.notes_are_due.set(self.journal.has_flushed());
+            self.queue.notes_are_due.set(self.storage.journal.has_flushed());
         }
         for control in control.drain(..) {
             if let Entry::Truncate { partition, .. } | Entry::Deleted { partition } = &control.entry {
                 // The offset is from before the truncation or deletion.
-                self.journal.forget_flushed(*partition);
+                self.storage.journal.forget_flushed(*partition);
             }
             group.frame.push(&control.entry);
             group.control.push(control);
@@ -287,7 +294,7 @@ impl Committer {
 
     /// Takes partitions from the queues until the group is full: first those of light clients.
     fn take_waiting(self: &Rc<Self>, group: &mut Group) {
-        let full = self.options.group_bytes_max;
+        let full = self.common.options.group_bytes_max;
         if self.queue.heavy.borrow().is_empty() {
             return self.take_lane(group, Lane::Light, full);
         }
@@ -354,20 +361,20 @@ impl Committer {
             return self.group_failed(group, error);
         }
         let Group { mut frame, members, control, sync, limited_by, .. } = group;
-        if self.journal.at_start() {
-            frame.push(&self.journal.start_of_lap());
-            self.journal.plan_recovery();
+        if self.storage.journal.at_start() {
+            frame.push(&self.storage.journal.start_of_lap());
+            self.storage.journal.plan_recovery();
         }
-        let (lap, sequence) = self.journal.next_frame();
+        let (lap, sequence) = self.storage.journal.next_frame();
         let frame = frame.finish(lap, sequence);
-        let (began, len) = (self.rt.now(), frame.bytes.len() as u64);
+        let (began, len) = (self.common.rt.now(), frame.bytes.len() as u64);
         let at_device = limited_by.map(|share| self.at_device(share, frame.bytes.len(), true));
-        let written = self.flush_queue.write_frame(&frame.bytes, sync).await;
+        let written = self.storage.flush_queue.write_frame(&frame.bytes, sync).await;
         self.queue.keep(frame);
         let times = CommitTimes {
             began,
-            done: self.rt.now(),
-            group: Some(self.counters.stats().groups + 1),
+            done: self.common.rt.now(),
+            group: Some(self.common.counters.stats().groups + 1),
             partitions: members.len() as u32,
             bytes: len,
             ..CommitTimes::default()
@@ -379,17 +386,17 @@ impl Committer {
         if let Err(error) = written {
             return self.group_failed(group, error);
         }
-        self.counters.count(|s| {
+        self.common.counters.count(|s| {
             s.groups += 1;
             s.journal_bytes += len;
         });
-        self.counters.count_commit(times.done.nanos.saturating_sub(times.began.nanos));
-        self.budget.committed(times.began, times.done);
+        self.common.counters.count_commit(times.done.nanos.saturating_sub(times.began.nanos));
+        self.common.budget.committed(times.began, times.done);
         self.note_commit_time(times.began, times.done);
-        self.lifecycle.disk_has_space();
+        self.common.lifecycle.disk_has_space();
         self.group_done(group);
         let this = self.clone();
-        self.journal.fill_ahead(move |error| this.fill_failed(&error));
+        self.storage.journal.fill_ahead(move |error| this.fill_failed(&error));
     }
 
     /// Waits until the ring has space for a group. On a full disk, the ring grows for a group without records, because
@@ -397,25 +404,30 @@ impl Committer {
     /// would take too long then. It always grows for an entry that holds up flushes.
     async fn make_room(self: &Rc<Self>, group: &Group) -> Result<(), WriteSyncError> {
         loop {
-            let changed = self.journal.changed().notified();
-            let may_grow = if self.lifecycle.disk_is_full() {
+            let changed = self.storage.journal.changed().notified();
+            let may_grow = if self.common.lifecycle.disk_is_full() {
                 group.members.is_empty()
             } else {
-                self.journal.has_earned_file() && !self.journal.is_too_long()
+                self.storage.journal.has_earned_file() && !self.storage.journal.is_too_long()
             };
-            if self.journal.make_room(group.frame_len(), may_grow || self.holds_up_flushes(&group.control)).await? {
+            if self
+                .storage
+                .journal
+                .make_room(group.frame_len(), may_grow || self.holds_up_flushes(&group.control))
+                .await?
+            {
                 return Ok(());
             }
-            if self.lifecycle.disk_is_full() {
+            if self.common.lifecycle.disk_is_full() {
                 // Segments cannot grow, so no lap can be freed. Refuse the group instead of waiting until somebody
                 // frees space.
                 return Err(WriteSyncError::Write(storage_full()));
             }
-            if !self.lifecycle.is_running() {
+            if !self.common.lifecycle.is_running() {
                 std::future::pending::<()>().await;
             }
-            self.flush_queue.start_pass(|last| self.journal.oldest_live_after(last));
-            let progress = self.lifecycle.next_progress();
+            self.storage.flush_queue.start_pass(|last| self.storage.journal.oldest_live_after(last));
+            let progress = self.common.lifecycle.next_progress();
             select(pin!(changed), pin!(progress)).await;
         }
     }
@@ -431,7 +443,7 @@ impl Committer {
             Entry::Truncate { .. } => true,
             // A round of flushes may wait for a log that is being emptied, and no other round begins meanwhile.
             Entry::LogStart { partition, .. } | Entry::Deleted { partition } => {
-                self.partitions.get(partition).is_some_and(is_held)
+                self.common.partitions.get(partition).is_some_and(is_held)
             }
             _ => false,
         })
@@ -442,10 +454,10 @@ impl Committer {
     fn group_failed(self: &Rc<Self>, group: Group, error: WriteSyncError) {
         let error = match error {
             WriteSyncError::Write(error) if error.kind == IoErrorKind::StorageFull => error,
-            WriteSyncError::Write(error) => return self.lifecycle.die(FatalReason::JournalWrite, &error),
-            WriteSyncError::Sync(error) => return self.lifecycle.die(FatalReason::JournalSync, &error),
+            WriteSyncError::Write(error) => return self.common.lifecycle.die(FatalReason::JournalWrite, &error),
+            WriteSyncError::Sync(error) => return self.common.lifecycle.die(FatalReason::JournalSync, &error),
         };
-        self.lifecycle.space_ran_out("journal", &error);
+        self.common.lifecycle.space_ran_out("journal", &error);
         for member in group.members {
             member.partition.with(|log| log.undo_uncommitted(DISK_FULL_CODE, &error.to_string()));
             member.partition.changed.notify_all();
@@ -464,16 +476,16 @@ impl Committer {
             if prefetch::is_due(done, group.members.len() - done) {
                 prefetch::first_of(group.members[done..].iter().map(|member| &*member.partition));
             }
-            self.journal.note(partition.id, Live { end, log_start: false });
-            self.journal.pending().add_unflushed(bytes);
+            self.storage.journal.note(partition.id, Live { end, log_start: false });
+            self.storage.journal.pending().add_unflushed(bytes);
             let progress = partition.with(|log| {
                 let progress = log.journal_done(bytes, group.sync, group.times);
-                let is_large = log.journaled_bytes() >= partition.flush_share(self.options.flush_bytes);
+                let is_large = log.journaled_bytes() >= partition.flush_share(self.common.options.flush_bytes);
                 (progress, is_large || log.snapshots.need_flush())
             });
             let Some((progress, flush)) = progress else { continue };
             if flush {
-                self.flush_queue.push(partition);
+                self.storage.flush_queue.push(partition);
             }
             if !group.sync {
                 self.note_journal_unsynced(partition, bytes, now);
@@ -491,11 +503,11 @@ impl Committer {
             control.done.send(Ok(()));
         }
         self.arm_age_flush();
-        if self.journal.pending().unflushed() > self.options.unflushed_bytes_max / 2
-            || self.journal.is_short()
-            || self.journal.is_long()
+        if self.storage.journal.pending().unflushed() > self.common.options.unflushed_bytes_max / 2
+            || self.storage.journal.is_short()
+            || self.storage.journal.is_long()
         {
-            self.flush_queue.start_pass(|last| self.journal.oldest_live_after(last));
+            self.storage.flush_queue.start_pass(|last| self.storage.journal.oldest_live_after(last));
         }
     }
 
@@ -503,8 +515,8 @@ impl Committer {
         match entry {
             Entry::LogStart { partition, start } => {
                 // Skip partitions that have left: nobody would flush them, and the lap would never be freed.
-                let Some(found) = self.partitions.get(*partition) else { return };
-                self.journal.note(*partition, Live { end: 0, log_start: true });
+                let Some(found) = self.common.partitions.get(*partition) else { return };
+                self.storage.journal.note(*partition, Live { end: 0, log_start: true });
                 // Move the start in the same call: otherwise a flush that ends now could release the lap before the new
                 // start is in its file.
                 let ends = found.with(|log| {
@@ -517,7 +529,7 @@ impl Committer {
                     self.hooks.high_watermark_moved(*partition, ends);
                 }
             }
-            Entry::Truncate { partition, to } => self.journal.cut(*partition, to.0),
+            Entry::Truncate { partition, to } => self.storage.journal.cut(*partition, to.0),
             _ => {}
         }
     }
@@ -530,7 +542,7 @@ impl Committer {
             starts.swap_remove(at);
         }
         drop(starts);
-        if let Some(partition) = self.partitions.get(*partition) {
+        if let Some(partition) = self.common.partitions.get(*partition) {
             partition.changed.notify_all();
         }
     }
@@ -549,7 +561,7 @@ impl Committer {
         }
         if progress.is_compactable && partition.spec.borrow().config.compacted {
             // The cleaner need not wait until a full segment is flushed.
-            self.cleaner_queue.mark(partition.id);
+            self.storage.cleaner_queue.mark(partition.id);
         }
         for marker in &progress.markers {
             self.hooks.marker_committed(marker);
@@ -558,10 +570,10 @@ impl Committer {
 
     /// Records that the records below `to` are committed on all in-sync replicas.
     pub(crate) fn replicated_to(&self, partition: &Partition, to: i64) {
-        let now = self.rt.now();
+        let now = self.common.rt.now();
         let progress = partition.with(|log| log.replicated_to(to, now)).unwrap_or_default();
         if progress.high_watermark.is_some() {
-            self.high_watermarks.note_change();
+            self.storage.high_watermarks.note_change();
             self.report(partition, &progress);
         }
     }

@@ -8,7 +8,7 @@ impl Committer {
     /// Blocks commits, flushes and direct writes of a partition, and waits for those in progress. [`Self::unhold`]
     /// ends this.
     pub(crate) async fn hold(&self, partition: &Rc<Partition>) {
-        let _waiting = self.flush_queue.suspend_pacing();
+        let _waiting = self.storage.flush_queue.suspend_pacing();
         loop {
             let changed = partition.changed.notified();
             let idle = partition.with(|log| {
@@ -33,6 +33,6 @@ impl Committer {
         partition.changed.notify_all();
         self.queue_commit(partition);
         // A store that closes waits for batches that may have been removed instead of committed.
-        self.lifecycle.progressed();
+        self.common.lifecycle.progressed();
     }
 }

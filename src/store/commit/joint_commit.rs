@@ -23,12 +23,13 @@ use coreline_io::IoError;
 impl Committer {
     /// See [`crate::LogStore::can_join`].
     pub(crate) fn can_join(&self, ids: &[PartitionId], bytes: usize) -> bool {
-        if !self.lifecycle.is_open() || bytes >= self.options.direct_bytes_min {
+        if !self.common.lifecycle.is_open() || bytes >= self.common.options.direct_bytes_min {
             return false;
         }
         let mut all = self.queue.joined.bytes.get() + bytes;
         for id in ids {
-            let Some(partition) = self.partitions.get_active(*id).filter(|p| p.spec.borrow().role == Role::Alone)
+            let Some(partition) =
+                self.common.partitions.get_active(*id).filter(|p| p.spec.borrow().role == Role::Alone)
             else {
                 return false;
             };
@@ -38,14 +39,14 @@ impl Committer {
             };
             all += waiting;
         }
-        all <= self.options.group_bytes_max
+        all <= self.common.options.group_bytes_max
     }
 
     /// See [`crate::LogStore::join`].
     pub(crate) fn join(&self, ids: &[PartitionId], bytes: usize) {
         let joined = &self.queue.joined;
         let mut all = bytes;
-        for partition in ids.iter().filter_map(|id| self.partitions.get_active(*id)) {
+        for partition in ids.iter().filter_map(|id| self.common.partitions.get_active(*id)) {
             if let Some(waiting) = partition.with(|log| log.join()).flatten() {
                 all += waiting;
                 joined.partitions.borrow_mut().push(partition);
@@ -59,7 +60,7 @@ impl Committer {
     /// Adds the joined batches to a group, which must be the next one.
     pub(super) fn take_joined(&self, group: &mut Group) {
         let (partitions, bytes) = self.queue.joined.take();
-        let mut room = self.options.group_bytes_max.saturating_sub(bytes);
+        let mut room = self.common.options.group_bytes_max.saturating_sub(bytes);
         for partition in partitions {
             match partition.with(|log| log.take_joined(&mut room)).flatten() {
                 Some(limit) => self.add_member(group, partition, limit),

@@ -29,50 +29,23 @@ mod queue;
 pub(crate) mod replicate_before_fsync;
 mod unsynced_records;
 
-use crate::cache::BatchCache;
-use crate::checkpoints::high_watermarks::HighWatermarks;
-use crate::checkpoints::states::StateCheckpoints;
-use crate::cleaner_queue::CleanerQueue;
 use crate::commit::erasure::Erasures;
 use crate::commit::hooks::CommitHooks;
 use crate::commit::queue::CommitQueue;
 use crate::common::Common;
-use crate::counters::Counters;
-use crate::disk_reserve::Reserve;
-use crate::flush_queue::FlushScheduler;
-use crate::free_space::FreeSpace;
-use crate::journal::Journal;
-use crate::lifecycle::Lifecycle;
-use crate::partition::map::Partitions;
-use crate::partition_load::Activity;
-use crate::read_budget::ReadBudget;
-use crate::segments::SegmentWriter;
-use crate::types::{OfferHook, StoreOptions};
+use crate::storage::Storage;
+use crate::types::OfferHook;
 use coreline_cluster::stalls::write_times::WriteTimes;
 use coreline_formats::ids::PartitionId;
+use coreline_io::Monotonic;
 use coreline_io::sync::Notify;
-use coreline_io::{Monotonic, Runtime};
 use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 
 /// Commits the appends of a shard. It is the only writer of the journal.
 pub(crate) struct Committer {
-    rt: Runtime,
-    options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle>,
-    partitions: Rc<Partitions>,
-    counters: Rc<Counters>,
-    budget: Rc<ReadBudget>,
-    activity: Rc<Activity>,
-    reserve: Rc<Reserve>,
-    pub(crate) space: Rc<FreeSpace>,
-    cleaner_queue: Rc<CleanerQueue>,
-    cache: Rc<BatchCache>,
-    journal: Rc<Journal>,
-    high_watermarks: Rc<HighWatermarks>,
-    states: Rc<StateCheckpoints>,
-    flush_queue: Rc<FlushScheduler>,
-    segments: Rc<SegmentWriter>,
+    common: Rc<Common>,
+    storage: Rc<Storage>,
     queue: CommitQueue,
     erasures: Erasures,
     hooks: CommitHooks,
@@ -88,36 +61,10 @@ pub(crate) struct Committer {
 }
 
 impl Committer {
-    #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
-    pub(crate) fn new(
-        common: &Common,
-        activity: &Rc<Activity>,
-        reserve: &Rc<Reserve>,
-        cleaner_queue: &Rc<CleanerQueue>,
-        cache: &Rc<BatchCache>,
-        journal: &Rc<Journal>,
-        high_watermarks: &Rc<HighWatermarks>,
-        states: &Rc<StateCheckpoints>,
-        flush_queue: &Rc<FlushScheduler>,
-        segments: &Rc<SegmentWriter>,
-    ) -> Rc<Self> {
+    pub(crate) fn new(common: &Rc<Common>, storage: &Rc<Storage>) -> Rc<Self> {
         Rc::new(Self {
-            rt: common.rt.clone(),
-            options: Rc::clone(&common.options),
-            lifecycle: Rc::clone(&common.lifecycle),
-            partitions: Rc::clone(&common.partitions),
-            counters: Rc::clone(&common.counters),
-            budget: Rc::clone(&common.budget),
-            activity: Rc::clone(activity),
-            reserve: Rc::clone(reserve),
-            space: FreeSpace::new(common, journal),
-            cleaner_queue: Rc::clone(cleaner_queue),
-            cache: Rc::clone(cache),
-            journal: Rc::clone(journal),
-            high_watermarks: Rc::clone(high_watermarks),
-            states: Rc::clone(states),
-            flush_queue: Rc::clone(flush_queue),
-            segments: Rc::clone(segments),
+            common: Rc::clone(common),
+            storage: Rc::clone(storage),
             queue: CommitQueue::new(common.options.commit_pause_max),
             erasures: Erasures::default(),
             hooks: CommitHooks::default(),

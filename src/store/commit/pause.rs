@@ -22,9 +22,9 @@ impl Committer {
     /// Waits for more appends, if that is worth it.
     pub(super) async fn pause_before_commit(&self) {
         let pace = &self.queue.pace;
-        let Some(pause) = pace.borrow().pause_left(self.rt.now().since_start()) else { return };
-        select(pin!(self.queue.pause_ends.notified()), pin!(self.rt.sleep(pause))).await;
-        pace.borrow_mut().pause_ended(self.rt.now().since_start());
+        let Some(pause) = pace.borrow().pause_left(self.common.rt.now().since_start()) else { return };
+        select(pin!(self.queue.pause_ends.notified()), pin!(self.common.rt.sleep(pause))).await;
+        pace.borrow_mut().pause_ended(self.common.rt.now().since_start());
     }
 
     /// Tells the pace when a group commit was written.

@@ -25,7 +25,7 @@ impl Committer {
         let end = log.end();
         let replica = log.replica.as_mut().filter(|_| self.on_offer.get().is_some())?;
         // On a nearly full disk, each rejected write would cost a leader epoch.
-        (!self.lifecycle.disk_was_full_recently()).then(|| {
+        (!self.common.lifecycle.disk_was_full_recently()).then(|| {
             replica.offer(end);
             Offer::Extended { is_light }
         })

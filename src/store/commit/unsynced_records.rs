@@ -22,7 +22,7 @@ const FLUSH_AGE: Duration = Duration::from_secs(30);
 impl Committer {
     /// Records that a group commit was not synced, which has `bytes` of the partition and was done at `now`.
     pub(super) fn note_journal_unsynced(&self, partition: &Rc<Partition>, bytes: usize, now: Monotonic) {
-        self.journal.pending().add_unsynced_in_journal(bytes);
+        self.storage.journal.pending().add_unsynced_in_journal(bytes);
         self.note_unsynced(partition, now);
         if let Some(time) = flush_time(partition) {
             let due = now.plus(time);
@@ -36,10 +36,10 @@ impl Committer {
         if unsynced.is_none_or(|u| u == 0) {
             return;
         }
-        self.journal.pending().add_unsynced_in_segments(bytes);
-        self.note_unsynced(partition, self.rt.now());
+        self.storage.journal.pending().add_unsynced_in_segments(bytes);
+        self.note_unsynced(partition, self.common.rt.now());
         if unsynced.is_some_and(|u| u >= UNSYNCED_BYTES_MAX) {
-            self.flush_queue.push(partition);
+            self.storage.flush_queue.push(partition);
         }
         self.arm_age_flush();
         self.sync_in_time(partition);
@@ -53,18 +53,18 @@ impl Committer {
             return;
         }
         let this = Rc::clone(self);
-        drop(self.rt.spawn(TaskGroup::Flush, "sync by flush.ms", async move {
+        drop(self.common.rt.spawn(TaskGroup::Flush, "sync by flush.ms", async move {
             // Looked up each time: the partition may be deleted meanwhile, and this node get a new replica of it.
-            while this.lifecycle.is_running()
-                && let Some(partition) = this.partitions.get(id)
+            while this.common.lifecycle.is_running()
+                && let Some(partition) = this.common.partitions.get(id)
                 && let Some(due) = segment_sync_due(&partition)
             {
-                let now = this.rt.now();
+                let now = this.common.rt.now();
                 if now < due {
-                    this.rt.sleep(due.since(now).min(CONFIG_POLL_INTERVAL)).await;
-                } else if this.segments.write_out(&partition, Limit::Committed, true).await.is_err() {
+                    this.common.rt.sleep(due.since(now).min(CONFIG_POLL_INTERVAL)).await;
+                } else if this.storage.segments.write_out(&partition, Limit::Committed, true).await.is_err() {
                     // The flushers try it again, and report a full disk.
-                    this.flush_queue.push(&partition);
+                    this.storage.flush_queue.push(&partition);
                     break;
                 }
             }
@@ -87,14 +87,14 @@ impl Committer {
         }
         self.request_sync();
         if partition.with(|log| log.unsynced_in_segments() > 0) == Some(true) {
-            self.flush_queue.push(&partition);
+            self.storage.flush_queue.push(&partition);
         }
     }
 
     /// Updates the state after a sync of the journal: all its frames are durable.
     pub(super) fn all_synced(&self) {
         self.queue.sync_due.set(None);
-        self.journal.pending().journal_synced();
+        self.storage.journal.pending().journal_synced();
         self.queue.unsynced.borrow_mut().retain(|_, partition| {
             let in_segments = partition.with(|log| {
                 log.journal_synced();
@@ -108,7 +108,7 @@ impl Committer {
     fn queue_flush_unsynced(&self) {
         for partition in self.queue.unsynced.borrow().values() {
             if partition.with(|log| log.unsynced_in_segments() > 0) == Some(true) {
-                self.flush_queue.push(partition);
+                self.storage.flush_queue.push(partition);
             }
         }
     }
@@ -118,22 +118,22 @@ impl Committer {
         if !self.is_sync_due() {
             return;
         }
-        match self.journal.sync_frames().await {
+        match self.storage.journal.sync_frames().await {
             Ok(()) => self.all_synced(),
-            Err(error) => self.lifecycle.die(FatalReason::JournalSync, &error),
+            Err(error) => self.common.lifecycle.die(FatalReason::JournalSync, &error),
         }
-        self.lifecycle.progressed();
+        self.common.lifecycle.progressed();
     }
 
     /// Lets the writer sync the journal at once. Only the writer may sync frames: of 2 overlapping syncs, only 1 gets an error.
     pub(crate) fn request_sync(&self) {
-        self.queue.sync_due.set(Some(self.rt.now()));
+        self.queue.sync_due.set(Some(self.common.rt.now()));
         self.queue.wake.notify_all();
     }
 
     /// Returns true from the time when a sync of the journal is due until it has succeeded.
     pub(crate) fn is_sync_due(&self) -> bool {
-        self.queue.sync_due.get().is_some_and(|due| due <= self.rt.now())
+        self.queue.sync_due.get().is_some_and(|due| due <= self.common.rt.now())
     }
 
     /// Schedules a flush of all partitions with unflushed batches after [`FLUSH_AGE`], so that the batches of quiet
@@ -143,15 +143,15 @@ impl Committer {
             return;
         }
         let this = self.clone();
-        drop(self.rt.spawn(TaskGroup::Background, "flush by age", async move {
-            this.rt.sleep(FLUSH_AGE).await;
+        drop(self.common.rt.spawn(TaskGroup::Background, "flush by age", async move {
+            this.common.rt.sleep(FLUSH_AGE).await;
             this.age_armed.set(false);
-            for id in this.journal.all_live() {
-                this.flush_queue.push_all([id]);
-                this.rt.yield_if_due().await;
+            for id in this.storage.journal.all_live() {
+                this.storage.flush_queue.push_all([id]);
+                this.common.rt.yield_if_due().await;
             }
             this.queue_flush_unsynced();
-            this.segments.checkpoint_idle().await;
+            this.storage.segments.checkpoint_idle().await;
         }));
     }
 }

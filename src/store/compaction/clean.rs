@@ -87,7 +87,7 @@ impl Compactor {
         let records = job.first_uncleanable.saturating_sub(job.first_dirty).max(1) as u64;
         let (_loan, map) = self.borrow_map(&job, records).await?;
         // The time for which tombstones stay must not include the wait.
-        job.now_ms = self.rt.wall_ms();
+        job.now_ms = self.common.rt.wall_ms();
         match self.clean_segments(&job, map).await {
             // A file could not be read or written because the partition changed meanwhile.
             Err(CleanError::Uncleanable(_)) if self.check_still_valid(&job).is_err() => Err(CleanError::Changed),
@@ -129,16 +129,16 @@ impl Compactor {
                 self.remove_cleaned(job, segments[0].base).await;
             }
         }
-        if !self.locks.lock(partition).await {
+        if !self.storage.locks.lock(partition).await {
             return Err(CleanError::Changed);
         }
         let noted = match self.check_still_valid(job) {
             Ok(()) => self.note_compacted(partition, mapped_end).await,
             changed => changed,
         };
-        self.locks.unlock(partition);
+        self.storage.locks.unlock(partition);
         noted?;
-        self.counters.count(|s| {
+        self.common.counters.count(|s| {
             s.compactions += 1;
             s.compacted_records += counts.read - counts.kept;
         });
@@ -173,7 +173,7 @@ impl Compactor {
         // call fails, and the partition would be set aside.
         check_not_rebuilding(partition)?;
         let (from, to) = (segments.first().map_or(0, |s| s.base), found.first_uncleanable);
-        let aborted = self.indexes.aborted_between(partition, Offset(from), Offset(to)).await;
+        let aborted = self.storage.indexes.aborted_between(partition, Offset(from), Offset(to)).await;
         check_unchanged(partition, generation)?;
         let aborted = aborted.map_err(|e| CleanError::Uncleanable(e.message))?.ok_or(CleanError::Changed)?;
         Ok(Job {
@@ -187,7 +187,7 @@ impl Compactor {
             last_records,
             epochs,
             aborted,
-            now_ms: self.rt.wall_ms(),
+            now_ms: self.common.rt.wall_ms(),
             all_in_sync: partition.spec.borrow().all_in_sync,
         })
     }
@@ -199,7 +199,7 @@ impl Compactor {
         let first = job.segments.partition_point(|s| s.base <= job.first_dirty).saturating_sub(1);
         for segment in &job.segments[first..] {
             let position = if segment.base < job.first_dirty {
-                self.files.position_before(&job.partition, segment.base, job.first_dirty).await?
+                self.storage.files.position_before(&job.partition, segment.base, job.first_dirty).await?
             } else {
                 0
             };
@@ -230,7 +230,7 @@ impl Compactor {
             match keys.step(map).map_err(|e| uncleanable(job, &e))? {
                 KeyStep::Done => return Ok(None),
                 KeyStep::Full(offset) => return Ok(Some(offset)),
-                KeyStep::More => self.rt.yield_if_due().await,
+                KeyStep::More => self.common.rt.yield_if_due().await,
             }
         }
     }
@@ -246,8 +246,13 @@ impl Compactor {
         let base = segments[0].base;
         let path = self.cleaned_path(job, base, FileKind::Log);
         let interval = job.config.index_interval_bytes;
-        let file =
-            self.files.side_files(&job.partition).create(&path).await.map_err(|e| self.cleaned_write_failed(job, e))?;
+        let file = self
+            .storage
+            .files
+            .side_files(&job.partition)
+            .create(&path)
+            .await
+            .map_err(|e| self.cleaned_write_failed(job, e))?;
         let mut writer = CleanedSegment::new(file, base, job.piece, interval);
         let (mut changed, mut removed_end) = (segments.len() > 1, None);
         let mut counts = Counts::default();
@@ -272,8 +277,11 @@ impl Compactor {
                     return Err(CleanError::Uncleanable(format!("segment {base} would exceed 2 GiB")));
                 }
                 let written = writer.push(&header, &bytes).await.map_err(|e| self.cleaned_write_failed(job, e))?;
-                self.counters.count(|s| s.compaction_written_bytes += written as u64);
-                self.space.admit_copy(written, writer.size()).map_err(|why| CleanError::NoSpace(why.to_owned()))?;
+                self.common.counters.count(|s| s.compaction_written_bytes += written as u64);
+                self.storage
+                    .space
+                    .admit_copy(written, writer.size())
+                    .map_err(|why| CleanError::NoSpace(why.to_owned()))?;
                 self.throttle(job, written).await?;
             }
         }
@@ -302,7 +310,7 @@ impl Compactor {
         }
         let path = self.cleaned_path(job, bases[0], FileKind::TxnIndex);
         let bytes = txn_index::encode(kept);
-        let written = self.files.side_files(&job.partition).write_atomic(&path, &bytes).await;
+        let written = self.storage.files.side_files(&job.partition).write_atomic(&path, &bytes).await;
         written.map_err(|e| self.cleaned_write_failed(job, e))?;
         Ok(Some(FileNote::of(&bytes)))
     }
@@ -319,7 +327,7 @@ impl Compactor {
         loop {
             match cleaner.step().map_err(|e| uncleanable(job, &e))? {
                 Step::Done(cleaned, counts) => return Ok((cleaned, counts)),
-                Step::More => self.rt.yield_if_due().await,
+                Step::More => self.common.rt.yield_if_due().await,
             }
         }
     }
@@ -332,12 +340,16 @@ impl Compactor {
         for (kind, bytes) in
             [(FileKind::TimeIndex, &index.times.pending), (FileKind::OffsetIndex, &index.offsets.pending)]
         {
-            let written =
-                self.files.side_files(&job.partition).write_atomic(&self.cleaned_path(job, base, kind), bytes).await;
+            let written = self
+                .storage
+                .files
+                .side_files(&job.partition)
+                .write_atomic(&self.cleaned_path(job, base, kind), bytes)
+                .await;
             written.map_err(|e| self.cleaned_write_failed(job, e))?;
         }
         self.check_still_valid(job)?;
-        self.files.sync_dir(&self.files.dir(&job.partition)).await.map_err(|e| {
+        self.storage.files.sync_dir(&self.storage.files.dir(&job.partition)).await.map_err(|e| {
             // A partition that was deleted or emptied has no directory to sync.
             let is_gone =
                 !job.partition.is_ready() || e.kind == IoErrorKind::NotFound && self.check_still_valid(job).is_err();
@@ -351,8 +363,15 @@ impl Compactor {
     async fn keep_file_time(&self, job: &Job, segments: &[SegmentView]) {
         let newest = segments.last().expect("a group has a segment").base;
         let cleaned = self.cleaned_path(job, segments[0].base, FileKind::Log);
-        let kept = match self.files.modified_ms(&self.files.segment_path(&job.partition, newest, FileKind::Log)).await {
-            Ok(modified_ms) => self.files.side_files(&job.partition).set_modified_ms(&cleaned, modified_ms).await,
+        let kept = match self
+            .storage
+            .files
+            .modified_ms(&self.storage.files.segment_path(&job.partition, newest, FileKind::Log))
+            .await
+        {
+            Ok(modified_ms) => {
+                self.storage.files.side_files(&job.partition).set_modified_ms(&cleaned, modified_ms).await
+            }
             Err(error) => Err(error),
         };
         if let Err(error) = kept
@@ -364,15 +383,23 @@ impl Compactor {
 
     /// `<base>.log.cleaned`
     fn cleaned_path(&self, job: &Job, base: i64, kind: FileKind) -> PartitionPath {
-        self.files.dir(&job.partition).join(format!("{}{}", file_name(base, kind), Swap::SUFFIX))
+        self.storage.files.dir(&job.partition).join(format!("{}{}", file_name(base, kind), Swap::SUFFIX))
     }
 
     async fn batch_reader(&self, job: &Job, segment: &SegmentView, position: u64) -> Result<BatchReader, CleanError> {
         self.check_still_valid(job)?;
-        let path = self.files.segment_path(&job.partition, segment.base, FileKind::Log);
-        let file = self.files.open(&path).await.map_err(|e| self.read_failed(job, &e))?;
+        let path = self.storage.files.segment_path(&job.partition, segment.base, FileKind::Log);
+        let file = self.storage.files.open(&path).await.map_err(|e| self.read_failed(job, &e))?;
         self.check_still_valid(job)?;
-        Ok(BatchReader::new(file, Rc::clone(&self.budget), path, segment.base, position, segment.size, job.piece))
+        Ok(BatchReader::new(
+            file,
+            Rc::clone(&self.common.budget),
+            path,
+            segment.base,
+            position,
+            segment.size,
+            job.piece,
+        ))
     }
 
     async fn next_batch(
@@ -382,13 +409,13 @@ impl Compactor {
     ) -> Result<Option<(RecordBatchHeader, Bytes)>, CleanError> {
         let mut read = 0;
         let batch = reader.next(&mut read).await;
-        self.counters.count(|s| s.compaction_read_bytes += read as u64);
+        self.common.counters.count(|s| s.compaction_read_bytes += read as u64);
         self.throttle(job, read).await?;
-        self.rt.yield_if_due().await;
+        self.common.rt.yield_if_due().await;
         // Not earlier: other tasks may have run, and the caller may create a file next.
         self.check_still_valid(job)?;
         if batch.is_err() {
-            self.damage.read_has_failed(&job.partition, reader.expected, false);
+            self.storage.damage.read_has_failed(&job.partition, reader.expected, false);
         }
         batch
     }
@@ -398,7 +425,7 @@ impl Compactor {
     pub(super) fn check_still_valid(&self, job: &Job) -> Result<(), CleanError> {
         check_unchanged(&job.partition, job.generation.get())?;
         let stays = !job.partition.leaving.get() && job.may_remove();
-        if stays && self.lifecycle.is_open() { Ok(()) } else { Err(CleanError::Changed) }
+        if stays && self.common.lifecycle.is_open() { Ok(()) } else { Err(CleanError::Changed) }
     }
 
     /// Removes the files of a cleaned segment that is not swapped in. A file that cannot be removed is removed by the
@@ -406,11 +433,11 @@ impl Compactor {
     pub(super) async fn remove_cleaned(&self, job: &Job, base: i64) {
         // The files of a deleted partition go with its directory. Until then, the list of a swap may name them. After that,
         // another core may be compacting a new topic of the same name: without its cleaned segment, it would lose records.
-        if self.partitions.get(job.partition.id).is_none() {
+        if self.common.partitions.get(job.partition.id).is_none() {
             return;
         }
         for kind in FileKind::SEGMENT {
-            let _ = self.files.side_files(&job.partition).remove(&self.cleaned_path(job, base, kind)).await;
+            let _ = self.storage.files.side_files(&job.partition).remove(&self.cleaned_path(job, base, kind)).await;
         }
     }
 
@@ -427,11 +454,11 @@ impl Compactor {
         if error.kind == IoErrorKind::NotFound && self.check_still_valid(job).is_err() {
             return CleanError::Changed;
         }
-        self.clean_failed(&self.lifecycle.write_failed(error))
+        self.clean_failed(&self.common.lifecycle.write_failed(error))
     }
 
     fn cleaned_sync_failed(&self, error: IoError) -> CleanError {
-        self.clean_failed(&self.lifecycle.sync_failed(error))
+        self.clean_failed(&self.common.lifecycle.sync_failed(error))
     }
 }
 

@@ -22,15 +22,15 @@ impl Compactor {
         }
         self.loader.load(partition).await.map_err(|e| CleanError::Later(e.message))?;
         let active = partition.with(|log| (log.segments.active().first_timestamp, log.end()));
-        let ((first_ms, end), now_ms) = (active.ok_or(CleanError::Changed)?, self.rt.wall_ms());
+        let ((first_ms, end), now_ms) = (active.ok_or(CleanError::Changed)?, self.common.rt.wall_ms());
         let after = |time_ms: i64| time_ms.saturating_add(lag_ms.max(PAUSE_MS_MIN));
         // Whatever their timestamps say, the records have arrived since the last roll. A backfill must not cause one in each round.
-        let rolled_ms = self.cleaner_queue.rolled_ms.borrow().get(&partition.id).copied();
+        let rolled_ms = self.storage.cleaner_queue.rolled_ms.borrow().get(&partition.id).copied();
         let mut due_ms = after(first_ms.map_or(now_ms, |first_ms| first_ms.max(rolled_ms.unwrap_or(i64::MIN))));
         if due_ms <= now_ms {
             // If appends are in progress, they roll the segment themselves, or the next check finds the partition quiet.
-            if self.segments.roll_at(partition, end).await.map_err(|e| self.clean_failed(&e))? {
-                self.cleaner_queue.rolled_ms.borrow_mut().insert(partition.id, now_ms);
+            if self.storage.segments.roll_at(partition, end).await.map_err(|e| self.clean_failed(&e))? {
+                self.storage.cleaner_queue.rolled_ms.borrow_mut().insert(partition.id, now_ms);
             }
             due_ms = now_ms + PAUSE_MS_MIN;
         }

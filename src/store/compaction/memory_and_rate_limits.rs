@@ -21,10 +21,10 @@ impl Compactor {
         let bytes = OffsetMap::bytes_needed(buffer, load_factor, records);
         let loan = self.shared.request(bytes, buffer.saturating_mul(options.dedupe_buffers));
         while !loan.is_granted() {
-            self.rt.sleep(CHECKED_EVERY).await;
+            self.common.rt.sleep(CHECKED_EVERY).await;
             self.check_still_valid(job)?;
         }
-        let seed = (self.rt.next_u64(), self.rt.next_u64());
+        let seed = (self.common.rt.next_u64(), self.common.rt.next_u64());
         Ok((loan, OffsetMap::new(buffer, load_factor, records, seed)))
     }
 
@@ -32,12 +32,12 @@ impl Compactor {
     /// (`log.cleaner.io.max.bytes.per.second`).
     pub(super) async fn throttle(&self, job: &Job, bytes: usize) -> Result<(), CleanError> {
         // The default, the largest floating-point number, becomes the rate without a limit.
-        let (rate, now) = ((self.settings.borrow().bytes_per_second as u64).max(1), self.rt.now());
+        let (rate, now) = ((self.settings.borrow().bytes_per_second as u64).max(1), self.common.rt.now());
         self.shared.rate().set_rate(now.since_start(), rate);
         let bytes = (bytes as u64).min(rate.saturating_mul(COST_SECONDS_MAX));
         let until = now.plus(self.shared.rate().book(now.since_start(), bytes).begins_in);
-        while self.rt.now() < until {
-            self.rt.sleep(until.since(self.rt.now()).min(CHECKED_EVERY)).await;
+        while self.common.rt.now() < until {
+            self.common.rt.sleep(until.since(self.common.rt.now()).min(CHECKED_EVERY)).await;
             self.check_still_valid(job)?;
         }
         Ok(())

@@ -21,30 +21,19 @@ mod on_demand;
 mod segment_replacement;
 mod uncleanable_partitions;
 
-use crate::cache::BatchCache;
-use crate::cleaner_queue::CleanerQueue;
 use crate::common::Common;
-use crate::corrupt_replicas::Damage;
-use crate::counters::Counters;
-use crate::files::PartitionFiles;
-use crate::free_space::FreeSpace;
-use crate::indexes::Indexes;
-use crate::lifecycle::Lifecycle;
-use crate::partition::map::Partitions;
 use crate::partition::{Log, Partition, Segment};
-use crate::read_budget::ReadBudget;
 use crate::recovery::Loader;
 use crate::retention::Retention;
-use crate::segment_locks::SegmentLocks;
-use crate::segments::SegmentWriter;
 use crate::shared::shared_cleaner::SharedCleaner;
+use crate::storage::Storage;
 use crate::types::{CleanerOptions, StoreError};
 use coreline_formats::log::compaction::{
     Assessment, CleanerCheckpoint, CleaningRules, LogView, SegmentView, assess, choose,
 };
 use coreline_formats::log::index::{OFFSET_ENTRY_LEN, TIME_ENTRY_LEN};
 use coreline_formats::log::log_config::LogConfig;
-use coreline_io::{IoErrorKind, Monotonic, Runtime};
+use coreline_io::{IoErrorKind, Monotonic};
 use futures_util::future::select;
 use std::cell::RefCell;
 use std::pin::pin;
@@ -74,58 +63,28 @@ impl From<StoreError> for CleanError {
     }
 }
 
-/// The cleaner of a shard: compacts the partitions in its [`CleanerQueue`].
+/// The cleaner of a shard: compacts the partitions in its [queue](crate::cleaner_queue).
 pub(crate) struct Compactor {
-    rt: Runtime,
-    lifecycle: Rc<Lifecycle>,
-    partitions: Rc<Partitions>,
-    counters: Rc<Counters>,
-    budget: Rc<ReadBudget>,
-    damage: Rc<Damage>,
-    cleaner_queue: Rc<CleanerQueue>,
-    cache: Rc<BatchCache>,
-    files: Rc<PartitionFiles>,
-    locks: Rc<SegmentLocks>,
-    indexes: Rc<Indexes>,
-    segments: Rc<SegmentWriter>,
+    common: Rc<Common>,
+    storage: Rc<Storage>,
     loader: Rc<Loader>,
     retention: Rc<Retention>,
-    space: Rc<FreeSpace>,
     settings: RefCell<CleanerOptions>,
     shared: SharedCleaner,
 }
 
 impl Compactor {
-    #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
     pub(crate) fn new(
-        common: &Common,
-        damage: &Rc<Damage>,
-        cleaner_queue: &Rc<CleanerQueue>,
-        cache: &Rc<BatchCache>,
-        files: &Rc<PartitionFiles>,
-        locks: &Rc<SegmentLocks>,
-        indexes: &Rc<Indexes>,
-        segments: &Rc<SegmentWriter>,
+        common: &Rc<Common>,
+        storage: &Rc<Storage>,
         loader: &Rc<Loader>,
         retention: &Rc<Retention>,
-        space: &Rc<FreeSpace>,
     ) -> Rc<Self> {
         Rc::new(Self {
-            rt: common.rt.clone(),
-            lifecycle: Rc::clone(&common.lifecycle),
-            partitions: Rc::clone(&common.partitions),
-            counters: Rc::clone(&common.counters),
-            budget: Rc::clone(&common.budget),
-            damage: Rc::clone(damage),
-            cleaner_queue: Rc::clone(cleaner_queue),
-            cache: Rc::clone(cache),
-            files: Rc::clone(files),
-            locks: Rc::clone(locks),
-            indexes: Rc::clone(indexes),
-            segments: Rc::clone(segments),
+            common: Rc::clone(common),
+            storage: Rc::clone(storage),
             loader: Rc::clone(loader),
             retention: Rc::clone(retention),
-            space: Rc::clone(space),
             settings: RefCell::new(common.options.cleaner.clone()),
             shared: common.options.shared_cleaner.clone(),
         })
@@ -133,27 +92,27 @@ impl Compactor {
 
     /// Runs the cleaner's task until the store closes.
     pub(crate) async fn run(self: Rc<Self>) {
-        let mut last_round = self.rt.now();
-        while self.lifecycle.is_open() {
-            let woken = self.cleaner_queue.wakeup().notified();
-            let Some(due) = self.cleaner_queue.next_due() else {
+        let mut last_round = self.common.rt.now();
+        while self.common.lifecycle.is_open() {
+            let woken = self.storage.cleaner_queue.wakeup().notified();
+            let Some(due) = self.storage.cleaner_queue.next_due() else {
                 woken.await;
                 continue;
             };
             let wait = self.until_next_round(last_round, due);
             if !wait.is_zero() {
-                select(pin!(self.rt.sleep(wait)), pin!(woken)).await;
+                select(pin!(self.common.rt.sleep(wait)), pin!(woken)).await;
                 continue;
             }
-            while self.lifecycle.is_open() && self.clean_dirtiest().await {}
-            last_round = self.rt.now();
+            while self.common.lifecycle.is_open() && self.clean_dirtiest().await {}
+            last_round = self.common.rt.now();
         }
     }
 
     fn until_next_round(&self, last_round: Monotonic, due_ms: i64) -> Duration {
         let backoff = self.settings.borrow().backoff;
-        let pause = last_round.plus(backoff).since(self.rt.now());
-        let due = u64::try_from(due_ms.saturating_sub(self.rt.wall_ms())).unwrap_or(0);
+        let pause = last_round.plus(backoff).since(self.common.rt.now());
+        let due = u64::try_from(due_ms.saturating_sub(self.common.rt.wall_ms())).unwrap_or(0);
         let wait = Duration::from_millis(due).min(SLEEP_MAX).max(pause);
         self.until_next_request().map_or(wait, |asked| asked.min(wait))
     }
@@ -162,47 +121,48 @@ impl Compactor {
     /// cleaning.
     async fn clean_dirtiest(self: &Rc<Self>) -> bool {
         let mut candidates = Vec::new();
-        for id in self.cleaner_queue.take_due(self.rt.wall_ms()) {
-            let Some(partition) = self.partitions.get_active(id).filter(|p| p.spec.borrow().config.compacted) else {
+        for id in self.storage.cleaner_queue.take_due(self.common.rt.wall_ms()) {
+            let Some(partition) = self.common.partitions.get_active(id).filter(|p| p.spec.borrow().config.compacted)
+            else {
                 // A request to compact it moves along with it, and ends if it is deleted or not compacted any more.
-                if !self.partitions.get(id).is_some_and(|partition| partition.leaving.get()) {
-                    self.cleaner_queue.cancel_request(id);
+                if !self.common.partitions.get(id).is_some_and(|partition| partition.leaving.get()) {
+                    self.storage.cleaner_queue.cancel_request(id);
                 }
                 continue;
             };
             // The cleaning must compare the newest settings with those that its assessment was made with.
             let config = Arc::clone(&partition.spec.borrow().config);
             match self.assess_with_request(&partition, &config).await {
-                Ok((found, _)) if found.wanted && self.cleaner_queue.is_deferred(id) => {
+                Ok((found, _)) if found.wanted && self.storage.cleaner_queue.is_deferred(id) => {
                     self.give_up(&partition, CleanError::Changed);
                 }
                 Ok((found, generation)) if found.wanted => candidates.push(((partition, generation, config), found)),
                 Ok((found, _)) => {
-                    self.cleaner_queue.failing.forget(id);
-                    found.look_again_ms.into_iter().for_each(|at| self.cleaner_queue.mark_at(id, at));
+                    self.storage.cleaner_queue.failing.forget(id);
+                    found.look_again_ms.into_iter().for_each(|at| self.storage.cleaner_queue.mark_at(id, at));
                 }
                 Err(error) => self.give_up(&partition, error),
             }
             // After a restart or a change of settings, thousands may be due. Most need no I/O.
-            self.rt.yield_if_due().await;
+            self.common.rt.yield_if_due().await;
         }
         for ((partition, ..), _) in &candidates {
-            self.cleaner_queue.mark(partition.id);
+            self.storage.cleaner_queue.mark(partition.id);
         }
         let Some(((partition, generation, config), found)) = choose(candidates) else { return false };
-        self.cleaner_queue.begin_cleaning(partition.id);
+        self.storage.cleaner_queue.begin_cleaning(partition.id);
         let cleaned = self.clean(&partition, &found, generation, config).await;
-        let stays = self.lifecycle.is_open() && !partition.leaving.get();
+        let stays = self.common.lifecycle.is_open() && !partition.leaving.get();
         if stays && partition.with(|log| log.has_dead_segments()) == Some(true) {
             // What moved the log start has left them. If this fails, the next check of retention deletes them.
             let _ = self.retention.delete_dead_segments(&partition).await;
         }
-        self.cleaner_queue.end_cleaning();
+        self.storage.cleaner_queue.end_cleaning();
         match cleaned {
-            Ok(()) => self.cleaner_queue.has_cleaned(partition.id),
+            Ok(()) => self.storage.cleaner_queue.has_cleaned(partition.id),
             Err(error) => self.give_up(&partition, error),
         }
-        self.lifecycle.is_open()
+        self.common.lifecycle.is_open()
     }
 
     /// Determines what can be cleaned in a partition. Loads the partition and seals its full segments first. Also
@@ -217,7 +177,7 @@ impl Compactor {
         }
         let unsealed = |log: &mut Log| log.segments.iter().filter(|s| !s.is_sealed()).count();
         if partition.with(unsealed).is_some_and(|count| count > 1) {
-            let flushed = self.segments.complete_segments(partition).await;
+            let flushed = self.storage.segments.complete_segments(partition).await;
             flushed.map_err(|e| self.clean_failed(&e))?;
         }
         check_not_rebuilding(partition)?;
@@ -239,7 +199,7 @@ impl Compactor {
         let (log_start, ends) = partition.with(|log| (log.start(), log.ends())).ok_or(CleanError::Changed)?;
         let stable_end = ends.last_stable.min(ends.high_watermark).0;
         let view = LogView { log_start, checkpoint, stable_end, sealed: &sealed, active_base };
-        Ok(assess(&view, &rules(config), self.rt.wall_ms()))
+        Ok(assess(&view, &rules(config), self.common.rt.wall_ms()))
     }
 
     /// Adds the timestamps on which the compaction lags depend. Reads those that are not in memory.
@@ -251,7 +211,7 @@ impl Compactor {
     ) -> Result<(), CleanError> {
         for segment in sealed {
             if config.min_compaction_lag_ms > 0 {
-                let last = self.indexes.largest_timestamp(partition, segment.base).await;
+                let last = self.storage.indexes.largest_timestamp(partition, segment.base).await;
                 let last = last.map_err(|e| CleanError::Uncleanable(e.message))?.ok_or_else(indexes_are_rebuilding)?;
                 segment.largest_timestamp = self.time_or_file_time(partition, segment, last).await?;
             }
@@ -270,7 +230,7 @@ impl Compactor {
         if let Some(known) = known {
             return Ok(known);
         }
-        let first = self.files.first_timestamp(partition, base).await?.unwrap_or(-1);
+        let first = self.storage.files.first_timestamp(partition, base).await?.unwrap_or(-1);
         partition.with(|log| {
             let same = log.segments.generation() == generation;
             let segment = log.segments.at_mut(base).filter(|_| same);
@@ -289,11 +249,15 @@ impl Compactor {
         if timestamp >= 0 {
             return Ok(timestamp);
         }
-        self.files.file_time(partition, segment.base).await?.ok_or(CleanError::Changed)
+        self.storage.files.file_time(partition, segment.base).await?.ok_or(CleanError::Changed)
     }
 
     async fn checkpoint(&self, partition: &Partition) -> Result<CleanerCheckpoint, CleanError> {
-        self.files.cleaner_checkpoint(partition).await.map_err(|error| CleanError::Uncleanable(error.to_string()))
+        self.storage
+            .files
+            .cleaner_checkpoint(partition)
+            .await
+            .map_err(|error| CleanError::Uncleanable(error.to_string()))
     }
 
     /// Records the end of a cleaning. If the disk is full, only in memory: the cleaning is then repeated after the next
@@ -319,17 +283,17 @@ impl Compactor {
     }
 
     async fn write_checkpoint(&self, partition: &Partition, new: CleanerCheckpoint) -> Result<(), CleanError> {
-        self.files.write_cleaner_checkpoint(partition, new).await.map_err(|error| match error.kind {
+        self.storage.files.write_cleaner_checkpoint(partition, new).await.map_err(|error| match error.kind {
             IoErrorKind::NotFound if !partition.is_ready() => CleanError::Changed,
             IoErrorKind::StorageFull => self.clean_failed(&error),
-            _ => self.clean_failed(&self.lifecycle.directory_failed(error)),
+            _ => self.clean_failed(&self.common.lifecycle.directory_failed(error)),
         })
     }
 
     /// Changes the cleaner's options. Rate and backoff apply at once, buffer sizes from the next cleaning on.
     pub(crate) fn configure(&self, options: CleanerOptions) {
         self.settings.replace(options);
-        self.cleaner_queue.wake();
+        self.storage.cleaner_queue.wake();
     }
 }
 

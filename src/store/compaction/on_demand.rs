@@ -30,10 +30,10 @@ impl Compactor {
         }
         let _ = self.checkpoint(&partition).await;
         if partition.spec.borrow().role != Role::Follower {
-            self.partitions.with_log(&partition, |log, _| check_end_is_known(log))??;
+            self.common.partitions.with_log(&partition, |log, _| check_end_is_known(log))??;
         }
-        let high_watermark = self.partitions.with_log(&partition, |log, _| log.ends().high_watermark.0)?;
-        self.cleaner_queue.request(id, high_watermark);
+        let high_watermark = self.common.partitions.with_log(&partition, |log, _| log.ends().high_watermark.0)?;
+        self.storage.cleaner_queue.request(id, high_watermark);
         // There is no `await` since the request was stored. So the caller learns the end offset that the compaction
         // will reach, not a later one.
         self.compaction_state_now(&partition)
@@ -48,9 +48,9 @@ impl Compactor {
     }
 
     fn compaction_state_now(&self, partition: &Partition) -> Result<CompactionState, ReadError> {
-        let pending = self.cleaner_queue.request_of(partition.id).is_some();
-        let failure = self.cleaner_queue.failure_of(partition.id);
-        self.partitions.with_log(partition, |log, _| {
+        let pending = self.storage.cleaner_queue.request_of(partition.id).is_some();
+        let failure = self.storage.cleaner_queue.failure_of(partition.id);
+        self.common.partitions.with_log(partition, |log, _| {
             let EndOffsets { log_start, high_watermark, .. } = log.ends();
             let compacted_end = Offset(log.compacted_end().unwrap_or(0)).max(log_start);
             CompactionState { pending, log_start, compacted_end, high_watermark, failure }
@@ -59,8 +59,8 @@ impl Compactor {
 
     /// Returns the time until the first requested compaction is due.
     pub(super) fn until_next_request(&self) -> Option<Duration> {
-        let first = self.cleaner_queue.next_request_due()?;
-        Some(Duration::from_millis(u64::try_from(first.saturating_sub(self.rt.wall_ms())).unwrap_or(0)))
+        let first = self.storage.cleaner_queue.next_request_due()?;
+        Some(Duration::from_millis(u64::try_from(first.saturating_sub(self.common.rt.wall_ms())).unwrap_or(0)))
     }
 
     /// Determines what can be cleaned in a partition. If a compaction was requested, it is cleaned at least once, even
@@ -70,7 +70,7 @@ impl Compactor {
         partition: &Rc<Partition>,
         config: &LogConfig,
     ) -> Result<(Assessment, u64), CleanError> {
-        let asked = self.cleaner_queue.request_of(partition.id);
+        let asked = self.storage.cleaner_queue.request_of(partition.id);
         let Some(target) = asked else { return self.assess_with_deadline(partition, config).await };
         if !partition.is_ready() {
             self.loader.load(partition).await.map_err(|e| CleanError::Later(e.message))?;
@@ -80,12 +80,12 @@ impl Compactor {
         let reached = found.first_dirty >= target || found.dirty_bytes == 0;
         // Tombstones may have expired in the clean part. But a cleaning must not end before the last one did.
         let has_clean_part = found.clean_bytes > 0 && found.first_uncleanable >= found.first_dirty;
-        if !reached || closed && has_clean_part && self.cleaner_queue.owes_cleaning(partition.id) {
+        if !reached || closed && has_clean_part && self.storage.cleaner_queue.owes_cleaning(partition.id) {
             found.wanted = true;
         } else if closed {
-            self.cleaner_queue.complete_request(partition.id, target);
+            self.storage.cleaner_queue.complete_request(partition.id, target);
         } else {
-            let again = self.rt.wall_ms() + RECHECK_MS;
+            let again = self.common.rt.wall_ms() + RECHECK_MS;
             found.look_again_ms = Some(found.look_again_ms.map_or(again, |at| at.min(again)));
         }
         Ok((found, generation))
@@ -96,7 +96,7 @@ impl Compactor {
     async fn close_before(self: &Rc<Self>, partition: &Rc<Partition>, target: i64) -> Result<bool, CleanError> {
         let open = partition.with(|log| log.segments.close_before(target).then_some(log.end()));
         if let Some(end) = open.ok_or(CleanError::Changed)? {
-            self.segments.roll_at(partition, end).await.map_err(|e| self.clean_failed(&e))?;
+            self.storage.segments.roll_at(partition, end).await.map_err(|e| self.clean_failed(&e))?;
         }
         let is_closed = |log: &mut Log| {
             let EndOffsets { high_watermark, log_end, .. } = log.ends();

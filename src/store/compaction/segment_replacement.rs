@@ -38,7 +38,7 @@ impl Compactor {
     /// done. Reads from disk wait only while files are renamed.
     pub(super) async fn swap_in(self: &Rc<Self>, job: &Job, built: &Built) -> Result<(), CleanError> {
         let partition = &job.partition;
-        if !self.locks.lock(partition).await {
+        if !self.storage.locks.lock(partition).await {
             return Err(CleanError::Changed);
         }
         let result = self.swap_held(job, built).await;
@@ -46,9 +46,9 @@ impl Compactor {
             log.free_segments();
             log.assert_invariants();
         });
-        self.cleaner_queue.set_stuck(false);
+        self.storage.cleaner_queue.set_stuck(false);
         partition.changed.notify_all();
-        if result.is_err() && self.lifecycle.is_open() {
+        if result.is_err() && self.common.lifecycle.is_open() {
             self.remove_cleaned(job, built.swap.target()).await;
         }
         result
@@ -64,43 +64,43 @@ impl Compactor {
         // First: a follower that reads the new segment, also after a crash, must be told what it lacks.
         self.note_removed(partition, built.removed_end.unwrap_or(0)).await?;
         self.check_still_valid(job)?;
-        let dir = self.files.dir(partition);
+        let dir = self.storage.files.dir(partition);
         let list = dir.join(Swap::FILE);
         // From here on no segment may be removed, because the list names them. There must be no `await` between
         // `check_still_valid` above and this line: a partition that is leaving then either has its swap in progress or never
         // begins one.
         partition.with(|log| log.swap_segments(SegmentsLock::Swapping));
-        let guard = self.files.invalidate(partition).await.map_err(|e| self.clean_failed(&e))?;
+        let guard = self.storage.files.invalidate(partition).await.map_err(|e| self.clean_failed(&e))?;
         let bases = partition.with(|log| log.segments.iter().map(|segment| segment.base).collect()).unwrap_or_default();
         guard.record_gaps(bases, built.swap.replaced.clone()).await.map_err(|e| self.clean_failed(&e))?;
         let listed = match guard.write_atomic(&list, built.swap.encode().as_bytes()).await {
             Ok(()) if job.may_remove() => Ok(()),
             // The settings have changed during these writes. No segment has been touched yet.
             Ok(()) => Err(CleanError::Changed),
-            Err(error) => Err(self.clean_failed(&self.lifecycle.directory_failed(error))),
+            Err(error) => Err(self.clean_failed(&self.common.lifecycle.directory_failed(error))),
         };
         if let Err(error) = listed {
             self.until_done(partition, || async { ignore_missing(guard.remove(&list).await) }).await?;
-            self.until_done(partition, || self.files.sync_dir(&dir)).await?;
+            self.until_done(partition, || self.storage.files.sync_dir(&dir)).await?;
             return Err(error);
         }
-        let generation = self.partitions.next_generation();
+        let generation = self.common.partitions.next_generation();
         partition.with(|log| {
             log.segments.reads_outdated(generation);
             log.swap_segments(SegmentsLock::Renaming);
         });
         job.generation.set(generation);
-        self.until_done(partition, || self.files.rename_cleaned(&guard, &built.swap)).await?;
-        let generation = self.partitions.next_generation();
+        self.until_done(partition, || self.storage.files.rename_cleaned(&guard, &built.swap)).await?;
+        let generation = self.common.partitions.next_generation();
         let (noted, runs) = partition.with(|log| replace(log, built, generation)).unwrap_or_default();
-        self.cache.free_runs(runs);
+        self.storage.cache.free_runs(runs);
         job.generation.set(generation);
         partition.changed.notify_all();
         if noted {
-            self.until_done(partition, || self.indexes.note_txn_indexes(partition)).await?;
+            self.until_done(partition, || self.storage.indexes.note_txn_indexes(partition)).await?;
         }
-        self.until_done(partition, || self.files.remove_replaced(&guard, &built.swap)).await?;
-        self.until_done(partition, || self.files.end_swap(&guard)).await
+        self.until_done(partition, || self.storage.files.remove_replaced(&guard, &built.swap)).await?;
+        self.until_done(partition, || self.storage.files.end_swap(&guard)).await
     }
 
     /// Repeats a step that must succeed. Retries only if the disk is full: any other error stops the store.
@@ -111,20 +111,20 @@ impl Compactor {
     ) -> Result<(), CleanError> {
         loop {
             let Err(error) = step().await else {
-                self.cleaner_queue.set_stuck(false);
+                self.storage.cleaner_queue.set_stuck(false);
                 return Ok(());
             };
             if error.kind != IoErrorKind::StorageFull {
-                return Err(self.clean_failed(&self.lifecycle.directory_failed(error)));
+                return Err(self.clean_failed(&self.common.lifecycle.directory_failed(error)));
             }
             // The deletion of the partition waits for this swap, and may be what frees space.
-            if !self.lifecycle.is_running() || self.partitions.get(partition.id).is_none() {
+            if !self.common.lifecycle.is_running() || self.common.partitions.get(partition.id).is_none() {
                 return Err(CleanError::Changed);
             }
-            self.cleaner_queue.set_stuck(true);
-            self.cleaner_queue.failing.failed(partition, error);
+            self.storage.cleaner_queue.set_stuck(true);
+            self.storage.cleaner_queue.failing.failed(partition, error);
             partition.changed.notify_all();
-            self.rt.sleep(RETRY_AFTER).await;
+            self.common.rt.sleep(RETRY_AFTER).await;
         }
     }
 }

@@ -19,27 +19,28 @@ impl Compactor {
 
     pub(super) fn give_up(&self, partition: &Rc<Partition>, error: CleanError) {
         if matches!(error, CleanError::Uncleanable(_)) {
-            self.cleaner_queue.cancel_request(partition.id);
+            self.storage.cleaner_queue.cancel_request(partition.id);
         }
         if let CleanError::NoSpace(why) = &error {
-            self.cleaner_queue.obstruct_request(partition.id, why);
+            self.storage.cleaner_queue.obstruct_request(partition.id, why);
         }
         // Without a minimum wait, a backoff of 0 would make the cleaner retry in a tight loop. Other tasks, such as the
         // index rebuild that it waits for, would not run.
         let backoff = self.settings.borrow().backoff.max(RETRY_AFTER_MIN);
-        let later = self.rt.wall_ms().saturating_add(backoff.as_millis() as i64);
+        let later = self.common.rt.wall_ms().saturating_add(backoff.as_millis() as i64);
         match error {
-            CleanError::Changed => self.cleaner_queue.postpone(partition.id, later),
+            CleanError::Changed => self.storage.cleaner_queue.postpone(partition.id, later),
             CleanError::Later(why) | CleanError::NoSpace(why) => {
                 tracing::warn!(partition = %partition.dir_name(), why, "failed to compact the partition; will retry");
-                if self.partitions.get_active(partition.id).is_some() {
-                    self.cleaner_queue.failing.failed(partition, why);
+                if self.common.partitions.get_active(partition.id).is_some() {
+                    self.storage.cleaner_queue.failing.failed(partition, why);
                 }
-                self.cleaner_queue.postpone(partition.id, later);
+                self.storage.cleaner_queue.postpone(partition.id, later);
             }
             CleanError::Uncleanable(why) => {
-                let known = self.partitions.get_active(partition.id).filter(|p| p.spec.borrow().config.compacted);
-                if !self.lifecycle.is_open() || known.is_none() {
+                let known =
+                    self.common.partitions.get_active(partition.id).filter(|p| p.spec.borrow().config.compacted);
+                if !self.common.lifecycle.is_open() || known.is_none() {
                     return;
                 }
                 tracing::error!(partition = %partition.dir_name(),
@@ -47,8 +48,8 @@ impl Compactor {
                     "failed to compact the partition; will not retry until a restart or a change of its configuration"
                 );
                 let next_step = "repair the cause, then run coreline log compact or restart the broker";
-                self.cleaner_queue.failing.given_up(partition, &why, next_step);
-                self.cleaner_queue.mark_uncleanable(partition.id, why);
+                self.storage.cleaner_queue.failing.given_up(partition, &why, next_step);
+                self.storage.cleaner_queue.mark_uncleanable(partition.id, why);
             }
         }
     }

@@ -49,7 +49,7 @@ impl PartitionFiles {
             log.cleaner_checkpoint = Some(Box::new(repaired));
             if let Err(error) = self.write_cleaner_checkpoint(partition, repaired).await {
                 // On a full disk, the next load writes it.
-                self.lifecycle.check_device(&error);
+                self.common.lifecycle.check_device(&error);
             }
         }
     }

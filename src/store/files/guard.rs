@@ -108,8 +108,8 @@ impl PartitionFiles {
     /// Creates the staged files and their directories, and makes them durable with one sync of the file system.
     pub(crate) async fn write_staged(&self, StagedFiles(files): StagedFiles) -> IoResult<()> {
         let Some((first, _)) = files.first().cloned() else { return Ok(()) };
-        self.rt.write_new_files(files).await?;
-        self.rt.sync_file_system(&first).await
+        self.common.rt.write_new_files(files).await?;
+        self.common.rt.sync_file_system(&first).await
     }
 }
 
@@ -134,13 +134,13 @@ impl<S: Scope> WriteGuard<'_, S> {
 
     /// Creates the partition's directory, and makes its name durable.
     pub(crate) async fn create_dir(&self) -> IoResult<()> {
-        self.files.rt.create_dir_all(&self.dir().0).await?;
-        self.files.rt.sync_dir(&self.files.options.data_dir).await
+        self.files.common.rt.create_dir_all(&self.dir().0).await?;
+        self.files.common.rt.sync_dir(&self.files.common.options.data_dir).await
     }
 
     /// Returns a file for writing, from the cache of open files. With `create`, creates it if it is missing.
     pub(crate) async fn open(&self, path: &PartitionPath, create: bool) -> IoResult<Rc<File>> {
-        self.files.open.get(&self.files.rt, self.check(path), create).await
+        self.files.open.get(&self.files.common.rt, self.check(path), create).await
     }
 
     /// Returns the segment in which a failed write may have left bytes, so that the caller can truncate them. No
@@ -160,12 +160,12 @@ impl<S: Scope> WriteGuard<'_, S> {
     /// Creates an empty file, or empties an existing one. It is not cached.
     pub(crate) async fn create(&self, path: &PartitionPath) -> IoResult<File> {
         let options = OpenOptions { create: true, truncate: true, ..OpenOptions::default() };
-        self.files.rt.open(self.check(path), options).await
+        self.files.common.rt.open(self.check(path), options).await
     }
 
     /// Replaces a file durably. A crash leaves either the old or the new contents.
     pub(crate) async fn write_atomic(&self, path: &PartitionPath, contents: &[u8]) -> IoResult<()> {
-        self.files.rt.write_file_atomic(self.check(path), contents).await
+        self.files.common.rt.write_file_atomic(self.check(path), contents).await
     }
 
     /// Adds a new file to those that [`Self::write_staged`] will write.
@@ -175,20 +175,20 @@ impl<S: Scope> WriteGuard<'_, S> {
     }
 
     pub(crate) async fn set_modified_ms(&self, path: &PartitionPath, modified_ms: i64) -> IoResult<()> {
-        self.files.rt.set_modified_ms(self.check(path), modified_ms).await
+        self.files.common.rt.set_modified_ms(self.check(path), modified_ms).await
     }
 
     pub(crate) async fn rename(&self, from: &PartitionPath, to: &PartitionPath) -> IoResult<()> {
-        self.files.rt.rename(self.check(from), self.check(to)).await
+        self.files.common.rt.rename(self.check(from), self.check(to)).await
     }
 
     /// Moves a file from elsewhere into the partition's directory.
     pub(crate) async fn move_in(&self, from: &Path, to: &PartitionPath) -> IoResult<()> {
-        self.files.rt.rename(from, self.check(to)).await
+        self.files.common.rt.rename(from, self.check(to)).await
     }
 
     pub(crate) async fn remove(&self, path: &PartitionPath) -> IoResult<()> {
-        self.files.rt.remove_file(self.check(path)).await
+        self.files.common.rt.remove_file(self.check(path)).await
     }
 
     /// Renames a file of a deleted segment; it keeps the new name until its removal. Returns `None` if the file does
@@ -204,7 +204,7 @@ impl<S: Scope> WriteGuard<'_, S> {
             Err(_) => {
                 if let Err(error) = self.remove(path).await {
                     tracing::warn!(%error, "failed to remove a file of a deleted segment");
-                    self.files.lifecycle.check_device(&error);
+                    self.files.common.lifecycle.check_device(&error);
                 }
             }
         }
@@ -214,13 +214,13 @@ impl<S: Scope> WriteGuard<'_, S> {
     /// Gives the directory a new rewrite number. Must be called before segments are joined or truncated: of older
     /// segment lists, only the first segment can be checked afterwards.
     pub(crate) async fn mark_rewritten(&self) -> IoResult<()> {
-        self.write_rewrite_number(self.files.rt.next_u64().clamp(1, u64::MAX - 1)).await
+        self.write_rewrite_number(self.files.common.rt.next_u64().clamp(1, u64::MAX - 1)).await
     }
 
     pub(crate) async fn write_rewrite_number(&self, number: u64) -> IoResult<()> {
         let text = rewrite_number::encode(number);
         let written = self.write_atomic(&self.dir().join(REWRITTEN_FILE), text.as_bytes()).await;
-        written.map_err(|error| self.files.lifecycle.partition_file_failed(error))?;
+        written.map_err(|error| self.files.common.lifecycle.partition_file_failed(error))?;
         self.files.lists.set_rewrite(self.partition.id, number);
         Ok(())
     }
@@ -229,7 +229,7 @@ impl<S: Scope> WriteGuard<'_, S> {
     pub(crate) async fn record_gaps(&self, bases: Vec<i64>, joined: Vec<i64>) -> IoResult<()> {
         let gaps = KnownGaps { rewrite: self.files.lists.rewrite_of(self.partition.id), bases, joined };
         let written = self.write_atomic(&self.dir().join(GAPS_FILE), gaps.encode().as_bytes()).await;
-        written.map_err(|error| self.files.lifecycle.partition_file_failed(error))
+        written.map_err(|error| self.files.common.lifecycle.partition_file_failed(error))
     }
 
     /// Returns the names and contents of the files with which the partition's directory begins.
@@ -252,7 +252,7 @@ impl WriteGuard<'_, Flush> {
             self.partition.dir_name()
         );
         let path = self.files.segment_path(self.partition, piece.segment_base, FileKind::Log);
-        self.files.open.get(&self.files.rt, &path.0, piece.create).await
+        self.files.open.get(&self.files.common.rt, &path.0, piece.create).await
     }
 }
 

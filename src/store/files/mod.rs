@@ -27,14 +27,13 @@ use crate::file_names::{DELETED_FILE_SUFFIX, LOG_START_FILE, REWRITTEN_FILE};
 use crate::files::index_cache::IndexCache;
 use crate::files::open_files::FileCache;
 use crate::files::shared_io::SharedIo;
-use crate::lifecycle::Lifecycle;
 use crate::partition::Partition;
-use crate::types::{StoreError, StoreOptions};
+use crate::types::StoreError;
 use bytes::Bytes;
 use coreline_formats::log::known_gaps::{GAPS_FILE, KnownGaps};
 use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_formats::log::{log_start, rewrite_number};
-use coreline_io::{DirContents, DirEntry, File, IoError, IoErrorKind, IoResult, Runtime};
+use coreline_io::{DirContents, DirEntry, File, IoError, IoErrorKind, IoResult};
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -91,9 +90,7 @@ impl ReadOnlyFile {
 
 /// Access to the files of all partitions of a shard, with caches of open files and of indexes.
 pub(crate) struct PartitionFiles {
-    rt: Runtime,
-    options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle>,
+    common: Rc<Common>,
     lists: Rc<SegmentLists>,
     states: Rc<StateCheckpoints>,
     open: FileCache,
@@ -102,11 +99,9 @@ pub(crate) struct PartitionFiles {
 }
 
 impl PartitionFiles {
-    pub(crate) fn new(common: &Common, lists: &Rc<SegmentLists>, states: &Rc<StateCheckpoints>) -> Rc<Self> {
+    pub(crate) fn new(common: &Rc<Common>, lists: &Rc<SegmentLists>, states: &Rc<StateCheckpoints>) -> Rc<Self> {
         Rc::new(Self {
-            rt: common.rt.clone(),
-            options: Rc::clone(&common.options),
-            lifecycle: Rc::clone(&common.lifecycle),
+            common: Rc::clone(common),
             lists: Rc::clone(lists),
             states: Rc::clone(states),
             open: FileCache::new(common.options.open_files_max),
@@ -117,36 +112,36 @@ impl PartitionFiles {
 
     /// Returns the file at `path`, and opens it if necessary.
     pub(crate) async fn open(&self, path: &PartitionPath) -> IoResult<ReadOnlyFile> {
-        self.open.get(&self.rt, &path.0, false).await.map(ReadOnlyFile)
+        self.open.get(&self.common.rt, &path.0, false).await.map(ReadOnlyFile)
     }
 
     /// Reads a whole file.
     pub(crate) async fn read(&self, path: &PartitionPath) -> IoResult<Vec<u8>> {
-        self.rt.read_file(&path.0).await
+        self.common.rt.read_file(&path.0).await
     }
 
     pub(crate) async fn list(&self, dir: &PartitionPath) -> IoResult<Vec<DirEntry>> {
-        self.rt.list_dir(&dir.0).await
+        self.common.rt.list_dir(&dir.0).await
     }
 
     pub(crate) async fn modified_ms(&self, path: &PartitionPath) -> IoResult<i64> {
-        self.rt.modified_ms(&path.0).await
+        self.common.rt.modified_ms(&path.0).await
     }
 
     pub(crate) async fn sync_dir(&self, dir: &PartitionPath) -> IoResult<()> {
-        self.rt.sync_dir(&dir.0).await
+        self.common.rt.sync_dir(&dir.0).await
     }
 
     /// Syncs the file system that has the file at `path`.
     pub(crate) async fn sync_file_system(&self, path: &PartitionPath) -> IoResult<()> {
-        self.rt.sync_file_system(&path.0).await
+        self.common.rt.sync_file_system(&path.0).await
     }
 
     /// Removes a file that no longer belongs to its partition: a guard has renamed it for its deletion.
     pub(crate) async fn remove_deleted(&self, PartitionPath(path): &PartitionPath) -> IoResult<()> {
         assert!(path.to_string_lossy().ends_with(DELETED_FILE_SUFFIX), "{} is in use", path.display());
-        shrinking::shrink(&self.rt, &self.options, path).await;
-        self.rt.remove_file(path).await
+        shrinking::shrink(&self.common.rt, &self.common.options, path).await;
+        self.common.rt.remove_file(path).await
     }
 
     pub(crate) fn index(&self, PartitionPath(path): &PartitionPath) -> Option<Bytes> {
@@ -251,7 +246,7 @@ impl PartitionFiles {
     }
 
     pub(crate) fn dir(&self, partition: &Partition) -> PartitionPath {
-        PartitionPath(self.options.data_dir.join(partition.dir_name()))
+        PartitionPath(self.common.options.data_dir.join(partition.dir_name()))
     }
 
     pub(crate) fn segment_path(&self, partition: &Partition, base: i64, kind: FileKind) -> PartitionPath {

@@ -47,7 +47,7 @@ impl PartitionFiles {
         found: impl FnMut(&RecordBatchHeader, &[u8], u64),
     ) -> Result<u64, StoreError> {
         let file = self.open_segment(partition, base).await.map_err(StoreError::io("open a segment"))?;
-        scan_file(&self.rt, |at, len| file.read_at(at, len), (base, start), read, found)
+        scan_file(&self.common.rt, |at, len| file.read_at(at, len), (base, start), read, found)
             .await
             .map_err(StoreError::io("read a segment"))
     }

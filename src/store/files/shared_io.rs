@@ -60,13 +60,13 @@ impl PartitionFiles {
         dir: PartitionPath,
         pick: PickFiles,
     ) -> Result<IoResult<DirContents>, StoreError> {
-        let read = async move |this: &Self, dirs: Vec<PathBuf>| this.rt.read_dirs(dirs, pick).await;
+        let read = async move |this: &Self, dirs: Vec<PathBuf>| this.common.rt.read_dirs(dirs, pick).await;
         self.read_together("read directories", |this| &this.shared_io.dirs, dir, read).await
     }
 
     /// Returns the length of a file, without opening it.
     pub(crate) async fn len_together(self: &Rc<Self>, file: PartitionPath) -> Result<IoResult<u64>, StoreError> {
-        let read = async |this: &Self, files: Vec<PathBuf>| this.rt.file_lens(files).await;
+        let read = async |this: &Self, files: Vec<PathBuf>| this.common.rt.file_lens(files).await;
         self.read_together("read lengths of files", |this| &this.shared_io.lens, file, read).await
     }
 
@@ -82,7 +82,7 @@ impl PartitionFiles {
         queue(self).push(path.0, sender);
         if queue(self).may_serve(DIR_READERS) {
             let this = self.clone();
-            drop(self.rt.spawn(TaskGroup::Requests, task_name, async move {
+            drop(self.common.rt.spawn(TaskGroup::Requests, task_name, async move {
                 while let Some((paths, senders)) = queue(&this).next_group(DIRS_AT_A_TIME) {
                     let found = read(&this, paths).await;
                     senders.into_iter().zip(found).for_each(|(sender, found)| sender.send(found));
@@ -98,7 +98,7 @@ impl PartitionFiles {
         self.shared_io.syncs.push(unsynced, sender);
         if self.shared_io.syncs.may_serve(1) {
             let this = self.clone();
-            drop(self.rt.spawn(TaskGroup::Requests, "sync what was settled", async move {
+            drop(self.common.rt.spawn(TaskGroup::Requests, "sync what was settled", async move {
                 while let Some((group, senders)) = this.shared_io.syncs.next_group(usize::MAX) {
                     this.sync_group(group, senders).await;
                 }
@@ -114,10 +114,10 @@ impl PartitionFiles {
         self.shared_io.names.push((), sender);
         if self.shared_io.names.may_serve(1) {
             let this = self.clone();
-            drop(self.rt.spawn(TaskGroup::Requests, "sync names", async move {
+            drop(self.common.rt.spawn(TaskGroup::Requests, "sync names", async move {
                 while let Some((_, senders)) = this.shared_io.names.next_group(usize::MAX) {
-                    let synced = this.rt.sync_dir(&this.options.data_dir).await;
-                    let synced = synced.map_err(|error| this.lifecycle.sync_failed(error));
+                    let synced = this.common.rt.sync_dir(&this.common.options.data_dir).await;
+                    let synced = synced.map_err(|error| this.common.lifecycle.sync_failed(error));
                     let told =
                         |error: &IoError| IoError::new("sync the data directory", io::Error::other(error.to_string()));
                     for sender in senders {
@@ -131,14 +131,15 @@ impl PartitionFiles {
     }
 
     async fn sync_group(&self, group: Vec<Unsynced<File>>, senders: Vec<OneshotSender<Result<(), StoreError>>>) {
-        if group.len() < self.options.shared_sync_partitions {
+        if group.len() < self.common.options.shared_sync_partitions {
             let syncs = stream::iter(group).map(|unsynced| self.sync_alone(unsynced));
             let results: Vec<_> = syncs.buffered(SYNCS_IN_FLIGHT).collect().await;
             senders.into_iter().zip(results).for_each(|(sender, result)| sender.send(result));
             return;
         }
         let synced = self.sync_file_system(&group[0].there).await;
-        let mut result = synced.map_err(|e| StoreError::io("sync what was settled")(self.lifecycle.sync_failed(e)));
+        let mut result =
+            synced.map_err(|e| StoreError::io("sync what was settled")(self.common.lifecycle.sync_failed(e)));
         for sender in senders {
             let ok = result.is_ok();
             sender.send(std::mem::replace(&mut result, if ok { Ok(()) } else { Err(StoreError::Stopped) }));
@@ -146,7 +147,7 @@ impl PartitionFiles {
     }
 
     async fn sync_alone(&self, unsynced: Unsynced<File>) -> Result<(), StoreError> {
-        let failed = |e| StoreError::io("sync what was settled")(self.lifecycle.sync_failed(e));
+        let failed = |e| StoreError::io("sync what was settled")(self.common.lifecycle.sync_failed(e));
         for file in unsynced.files {
             file.sync_data().await.map_err(failed)?;
         }

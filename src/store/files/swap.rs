@@ -86,7 +86,7 @@ impl PartitionFiles {
     }
 
     fn settle_failed(&self, error: IoError) -> StoreError {
-        StoreError::io("finish a swap")(self.lifecycle.directory_failed(error))
+        StoreError::io("finish a swap")(self.common.lifecycle.directory_failed(error))
     }
 }
 

@@ -13,12 +13,8 @@ pub(crate) mod queue;
 use crate::common::Common;
 use crate::flush_queue::queue::{FlushQueue, Limit};
 use crate::journal::Journal;
-use crate::lifecycle::Lifecycle;
 use crate::partition::Partition;
-use crate::partition::map::Partitions;
-use crate::types::StoreOptions;
 use coreline_formats::ids::PartitionId;
-use coreline_io::Runtime;
 use coreline_io::sync::Notify;
 use futures_util::future::select;
 use std::pin::pin;
@@ -31,24 +27,14 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// The partitions of a shard that wait for a flush, and the pace of flushes.
 pub(crate) struct FlushScheduler {
-    rt: Runtime,
-    options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle>,
-    partitions: Rc<Partitions>,
+    common: Rc<Common>,
     journal: Rc<Journal>,
     queue: FlushQueue,
 }
 
 impl FlushScheduler {
-    pub(crate) fn new(common: &Common, journal: &Rc<Journal>) -> Rc<Self> {
-        Rc::new(Self {
-            rt: common.rt.clone(),
-            options: Rc::clone(&common.options),
-            lifecycle: Rc::clone(&common.lifecycle),
-            partitions: Rc::clone(&common.partitions),
-            journal: Rc::clone(journal),
-            queue: FlushQueue::default(),
-        })
+    pub(crate) fn new(common: &Rc<Common>, journal: &Rc<Journal>) -> Rc<Self> {
+        Rc::new(Self { common: Rc::clone(common), journal: Rc::clone(journal), queue: FlushQueue::default() })
     }
 
     /// Queues a partition for a flush, unless it is queued already.
@@ -74,18 +60,19 @@ impl FlushScheduler {
     /// long for a fast recovery, or the store is closing. Otherwise the flushers run one round at a time, with pauses,
     /// because clients wait for the group commits that share the device.
     pub(crate) fn is_urgent(&self) -> bool {
-        !self.lifecycle.is_open() || self.is_short_of_space() || self.journal.is_too_long()
+        !self.common.lifecycle.is_open() || self.is_short_of_space() || self.journal.is_too_long()
     }
 
     /// Returns true if appends wait for memory or for space in the journal, or soon will.
     pub(crate) fn is_short_of_space(&self) -> bool {
-        self.journal.pending().unflushed() > self.options.unflushed_bytes_max / 4 * 3 || self.journal.is_pressed()
+        self.journal.pending().unflushed() > self.common.options.unflushed_bytes_max / 4 * 3
+            || self.journal.is_pressed()
     }
 
     /// Pauses the flushers to leave the device to other I/O. The pause ends early when flushes must hurry.
     pub(crate) async fn pause(&self, after: Duration) {
         self.queue.is_paused.set(true);
-        let pause = self.rt.sleep((after * PAUSE_FACTOR).min(PAUSE_MAX));
+        let pause = self.common.rt.sleep((after * PAUSE_FACTOR).min(PAUSE_MAX));
         let hurry = async {
             loop {
                 let woken = self.queue.wake.notified();
@@ -102,7 +89,7 @@ impl FlushScheduler {
 
     pub(crate) fn push_all(&self, ids: impl IntoIterator<Item = PartitionId>) {
         for id in ids {
-            if let Some(partition) = self.partitions.get(id) {
+            if let Some(partition) = self.common.partitions.get(id) {
                 self.push(&partition);
             }
         }

@@ -62,7 +62,7 @@ impl FlushScheduler {
         let bytes = frame.len().saturating_sub(BLOCK);
         pace.beside_large.set((earlier + bytes).min(PIECE_BYTES_MAX));
         if sync {
-            let now = self.rt.now();
+            let now = self.common.rt.now();
             pace.unsynced.set(pace.unsynced.get().saturating_sub(covered));
             pace.caught_up.set(now);
             pace.holds_until.set(now.plus(NEXT_COMMIT_WITHIN));
@@ -73,13 +73,13 @@ impl FlushScheduler {
 
     /// Returns the number of bytes that flushers may write between two group commits.
     fn paced_bytes(&self) -> usize {
-        let (pace, now) = (&self.queue.pace, self.rt.now());
-        if now >= pace.holds_until.get() || !self.lifecycle.is_open() {
+        let (pace, now) = (&self.queue.pace, self.common.rt.now());
+        if now >= pace.holds_until.get() || !self.common.lifecycle.is_open() {
             usize::MAX
         } else if self.is_awaited() {
-            self.options.disk.window(now).unwrap_or(usize::MAX)
+            self.common.options.disk.window(now).unwrap_or(usize::MAX)
         } else {
-            pace.beside_large.get().max(self.options.flush_pace_bytes)
+            pace.beside_large.get().max(self.common.options.flush_pace_bytes)
         }
     }
 
@@ -104,7 +104,7 @@ impl FlushScheduler {
             let mut wait = NEXT_COMMIT_WITHIN;
             if self.is_awaited() {
                 // Group commits may be rare, and the device does not wait for them.
-                let (now, window_time) = (self.rt.now(), self.options.disk.model().write_time);
+                let (now, window_time) = (self.common.rt.now(), self.common.options.disk.model().write_time);
                 wait = pace.caught_up.get().plus(window_time.clamp(WINDOW_TIME_MIN, wait)).since(now);
                 if wait.is_zero() {
                     pace.unsynced.set(0);
@@ -112,7 +112,7 @@ impl FlushScheduler {
                     break;
                 }
             }
-            select(pin!(pace.changed.notified()), pin!(self.rt.sleep(wait))).await;
+            select(pin!(pace.changed.notified()), pin!(self.common.rt.sleep(wait))).await;
         }
         pace.unsynced.set(pace.unsynced.get() + bytes);
     }

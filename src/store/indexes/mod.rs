@@ -15,17 +15,12 @@ mod transactions;
 use crate::common::Common;
 use crate::corrupt_replicas::Damage;
 use crate::files::PartitionFiles;
-use crate::lifecycle::Lifecycle;
-use crate::partition::map::Partitions;
 use crate::segment_locks::SegmentLocks;
-use coreline_io::Runtime;
 use std::rc::Rc;
 
 /// Reads, verifies and rebuilds the indexes of segments.
 pub(crate) struct Indexes {
-    rt: Runtime,
-    lifecycle: Rc<Lifecycle>,
-    partitions: Rc<Partitions>,
+    common: Rc<Common>,
     damage: Rc<Damage>,
     files: Rc<PartitionFiles>,
     locks: Rc<SegmentLocks>,
@@ -33,15 +28,13 @@ pub(crate) struct Indexes {
 
 impl Indexes {
     pub(crate) fn new(
-        common: &Common,
+        common: &Rc<Common>,
         damage: &Rc<Damage>,
         files: &Rc<PartitionFiles>,
         locks: &Rc<SegmentLocks>,
     ) -> Rc<Self> {
         Rc::new(Self {
-            rt: common.rt.clone(),
-            lifecycle: Rc::clone(&common.lifecycle),
-            partitions: Rc::clone(&common.partitions),
+            common: Rc::clone(common),
             damage: Rc::clone(damage),
             files: Rc::clone(files),
             locks: Rc::clone(locks),

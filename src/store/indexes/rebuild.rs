@@ -24,7 +24,7 @@ impl Indexes {
     /// Rebuilds the indexes of all segments that are marked for it, in a background task.
     pub(crate) fn rebuild_in_background(self: &Rc<Self>, partition: Rc<Partition>) {
         let this = self.clone();
-        drop(self.rt.spawn(TaskGroup::Background, "rebuild indexes", async move {
+        drop(self.common.rt.spawn(TaskGroup::Background, "rebuild indexes", async move {
             while let Some(base) = partition.with(|log| next_to_rebuild(log)).flatten() {
                 let rebuilt = this.rebuild(&partition, base).await;
                 if let Err(error) = &rebuilt {
@@ -33,8 +33,8 @@ impl Indexes {
                 }
                 partition.changed.notify_all();
                 if rebuilt.is_err() {
-                    this.rt.sleep(RETRY_AFTER).await;
-                    if !this.lifecycle.is_running() {
+                    this.common.rt.sleep(RETRY_AFTER).await;
+                    if !this.common.lifecycle.is_running() {
                         return;
                     }
                 }
@@ -75,7 +75,9 @@ impl Indexes {
             if txn_file.is_some() {
                 let noted = self.note_txn_indexes(partition).await;
                 noted.map_err(|e| {
-                    StoreError::io("note which transaction indexes there are")(self.lifecycle.directory_failed(e))
+                    StoreError::io("note which transaction indexes there are")(
+                        self.common.lifecycle.directory_failed(e),
+                    )
                 })?;
             }
             Ok(())
@@ -151,7 +153,7 @@ impl Indexes {
                 .side_files(partition)
                 .write_atomic(&path, bytes)
                 .await
-                .inspect_err(|error| self.lifecycle.check_device(error))
+                .inspect_err(|error| self.common.lifecycle.check_device(error))
                 .map_err(StoreError::io("write a rebuilt index"))?;
             self.files.forget(&path);
         }

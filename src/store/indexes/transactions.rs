@@ -30,7 +30,7 @@ impl Indexes {
         to: Offset,
     ) -> Result<Option<Vec<AbortedTxn>>, ReadError> {
         let changed = partition.changed.notified();
-        let sources = self.partitions.with_log(partition, |log, _| {
+        let sources = self.common.partitions.with_log(partition, |log, _| {
             let (mut files, mut resident) = (Vec::new(), Vec::new());
             let mut complete = false;
             for segment in &log.segments[log.segments.index_of(from.0)..] {
@@ -111,14 +111,14 @@ impl Indexes {
         self.files.forget(&path);
         let written = self.files.side_files(partition).write_atomic(&path, &bytes).await;
         self.files.forget(&path);
-        written.map_err(|e| self.lifecycle.directory_failed(e))?;
+        written.map_err(|e| self.common.lifecycle.directory_failed(e))?;
         let noted = partition.with(|log| {
             let segment = log.segments.at_mut(base)?;
             segment.txn_file = TxnFile::Holds(FileNote::of(&bytes));
             Some(())
         });
         if noted.flatten().is_some() {
-            self.note_txn_indexes(partition).await.map_err(|e| self.lifecycle.directory_failed(e))?;
+            self.note_txn_indexes(partition).await.map_err(|e| self.common.lifecycle.directory_failed(e))?;
         }
         Ok(())
     }
@@ -221,7 +221,7 @@ impl Indexes {
             let path = self.files.segment_path(partition, *base, FileKind::TxnIndex);
             let bytes = txn_index::encode(&entries);
             let written = self.files.side_files(partition).write_atomic(&path, &bytes).await;
-            let written = written.inspect_err(|error| self.lifecycle.check_device(error));
+            let written = written.inspect_err(|error| self.common.lifecycle.check_device(error));
             written.map_err(StoreError::io("write a rebuilt transaction index"))?;
             made.push((*base, FileNote::of(&bytes)));
         }

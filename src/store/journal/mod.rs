@@ -24,24 +24,20 @@ use crate::journal::pending_bytes::PendingBytes;
 use crate::journal::ring::{Ring, journal_dir};
 use crate::journal::size_limit::SizeLimit;
 use crate::partition::Partition;
-use crate::partition::map::Partitions;
-use crate::types::StoreOptions;
 use coreline_formats::id_map::IdMap;
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_formats::log::journal::{ENTRY_HEADER_LEN, Entry, FrameBuilder};
 use coreline_formats::log::recovery_time::RecoveryCosts;
 use coreline_formats::log::segment_mark::{MARK_LEN_MAX, SegmentMark};
 use coreline_io::sync::Notify;
-use coreline_io::{File, IoErrorKind, Runtime};
+use coreline_io::{File, IoErrorKind};
 use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 /// The journal of one shard.
 pub(crate) struct Journal {
-    rt: Runtime,
-    options: Rc<StoreOptions>,
-    partitions: Rc<Partitions>,
+    common: Rc<Common>,
     dir: PathBuf,
     file_bytes: u64,
     state: RefCell<ring::State<File>>,
@@ -59,15 +55,13 @@ pub(crate) struct Journal {
 
 impl Journal {
     /// Takes over the ring that recovery found. `costs` is what reading it took.
-    pub(crate) fn new(common: &Common, ring: Ring, costs: RecoveryCosts) -> Rc<Self> {
-        let options = Rc::clone(&common.options);
+    pub(crate) fn new(common: &Rc<Common>, ring: Ring, costs: RecoveryCosts) -> Rc<Self> {
+        let options = &common.options;
         let (wanted, least) = (options.journal_file_bytes, options.frame_bytes_max());
         let journal = Rc::new(Self {
-            rt: common.rt.clone(),
-            partitions: Rc::clone(&common.partitions),
-            dir: journal_dir(&options),
+            common: Rc::clone(common),
+            dir: journal_dir(options),
             file_bytes: size_limit::file_bytes(&costs, options.recovery_max, options.journal_files, wanted, least),
-            options,
             state: RefCell::new(ring::State::new(ring)),
             changed: Rc::default(),
             fills_whole_files: Cell::new(false),

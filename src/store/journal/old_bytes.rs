@@ -127,9 +127,10 @@ impl Journal {
 
     /// Returns where the next slice begins. After the last one, the zeros of all are durable.
     async fn overwrite_slice(&self, index: usize, at: u64) -> Result<Option<u64>, WriteSyncError> {
-        let file = self.rt.open(&self.path(index), OpenOptions::default()).await.map_err(WriteSyncError::Write)?;
+        let file =
+            self.common.rt.open(&self.path(index), OpenOptions::default()).await.map_err(WriteSyncError::Write)?;
         let left = file.size().await.map_err(WriteSyncError::Write)?.saturating_sub(at);
-        let len = left.min(self.options.journal_fill_bytes * SLICES_PER_WRITE);
+        let len = left.min(self.common.options.journal_fill_bytes * SLICES_PER_WRITE);
         // Most of a quiet journal is zeros already. A killed process may not have synced them, though. Those at the end
         // may be a hole, for which a full disk has no space.
         let found = if len > 0 { file.read_at(at, len as usize).await } else { Ok(Bytes::new()) };

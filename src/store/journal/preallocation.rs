@@ -24,7 +24,7 @@ impl Journal {
         lifecycle: &Lifecycle,
         failed: impl FnOnce(WriteSyncError) + 'static,
     ) -> Result<(), WriteSyncError> {
-        self.rt.sleep(BEGINS_AFTER).await;
+        self.common.rt.sleep(BEGINS_AFTER).await;
         if !lifecycle.is_open() || !self.has_space_to_spare().await {
             return Ok(());
         }
@@ -35,7 +35,7 @@ impl Journal {
             && let Some(index) = self.take_missing_file()
         {
             let options = OpenOptions { create: true, ..OpenOptions::default() };
-            let file = self.rt.open(&self.path(index), options).await.map_err(WriteSyncError::Write)?;
+            let file = self.common.rt.open(&self.path(index), options).await.map_err(WriteSyncError::Write)?;
             let written = self.write_zeros(&file, lifecycle).await;
             // An incomplete file is as good as a new one.
             self.add_free_file(index);
@@ -45,12 +45,12 @@ impl Journal {
     }
 
     async fn has_space_to_spare(&self) -> bool {
-        let needed = self.file_bytes * self.options.journal_files as u64 * FREE_JOURNALS_MIN;
-        self.rt.free_bytes(&self.dir).await.is_ok_and(|free| free >= needed)
+        let needed = self.file_bytes * self.common.options.journal_files as u64 * FREE_JOURNALS_MIN;
+        self.common.rt.free_bytes(&self.dir).await.is_ok_and(|free| free >= needed)
     }
 
     async fn write_zeros(&self, file: &File, lifecycle: &Lifecycle) -> Result<(), WriteSyncError> {
-        let slice = (self.options.journal_fill_bytes * SLICES_PER_WRITE).min(self.file_bytes) as usize;
+        let slice = (self.common.options.journal_fill_bytes * SLICES_PER_WRITE).min(self.file_bytes) as usize;
         let zeros = Bytes::from(vec![0; slice]);
         for at in (0..self.file_bytes).step_by(slice).take_while(|_| lifecycle.is_open()) {
             let len = slice.min((self.file_bytes - at) as usize);

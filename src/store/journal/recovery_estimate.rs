@@ -11,19 +11,19 @@ const SAMPLE_MAX: usize = 2048;
 impl Journal {
     /// Returns what a restart would have to recover if the process died now.
     pub(crate) fn remains(&self) -> Remains {
-        let unknown = self.partitions.estimate_count(SAMPLE_MAX, |partition| {
+        let unknown = self.common.partitions.estimate_count(SAMPLE_MAX, |partition| {
             // A group commit waits for this, so a packed log counts like one that is not loaded.
             !partition.has_checkpoint.get() && partition.with_unless_packed(|log| is_empty(log)) != Some(true)
         });
-        let known = self.partitions.len() - unknown;
+        let known = self.common.partitions.len() - unknown;
         Remains { journal_bytes: self.held_bytes(), known: known as u64, unknown: unknown as u64 }
     }
 
     /// Calculates again how long the journal may be.
     pub(crate) fn plan_recovery(&self) {
-        let target = self.options.recovery_max;
+        let target = self.common.options.recovery_max;
         // A group commit waits for this. If there are too many partitions even where all have a state, it looks at none.
-        let at_best = Remains { known: self.partitions.len() as u64, ..Remains::default() };
+        let at_best = Remains { known: self.common.partitions.len() as u64, ..Remains::default() };
         let remains = if self.size_limit.leaves_time(target, at_best) { self.remains() } else { at_best };
         self.size_limit.plan(target, remains, self.file_bytes());
     }

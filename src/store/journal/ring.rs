@@ -319,7 +319,7 @@ impl Journal {
         }
         // After a restart, the recovered laps may fill the ring. One more file is allowed then, so that the first
         // appends need not wait for a flush.
-        if state.begun && state.laps.len() >= self.options.journal_files && !may_grow {
+        if state.begun && state.laps.len() >= self.common.options.journal_files && !may_grow {
             return None;
         }
         Some(state.new_file())
@@ -329,7 +329,7 @@ impl Journal {
     pub(super) fn take_missing_file(&self) -> Option<usize> {
         let mut state = self.state.borrow_mut();
         // Numbers are not reused, so only a ring that has never been complete lacks files.
-        (state.next_file < self.options.journal_files).then(|| state.new_file())
+        (state.next_file < self.common.options.journal_files).then(|| state.new_file())
     }
 
     /// Adds a file that has never had a lap.
@@ -342,7 +342,7 @@ impl Journal {
     /// not need once a lap begins in another file.
     fn spare_files(&self, next: Lap) -> (Lap, Vec<usize>) {
         let mut state = self.state.borrow_mut();
-        let surplus = (state.laps.len() + state.free.len() + 1).saturating_sub(self.options.journal_files);
+        let surplus = (state.laps.len() + state.free.len() + 1).saturating_sub(self.common.options.journal_files);
         let surplus = surplus.min(state.free.len()).min(REMOVED_AT_ONCE);
         (state.laps.front().map_or(next, |l| l.lap), state.free.drain(..surplus).collect())
     }
@@ -370,18 +370,18 @@ impl Journal {
         assert!(self.state.borrow().laps.iter().all(|lap| lap.file != index), "file {index} still holds a needed lap");
         self.wait_for_erasure(index).await;
         let path = self.path(index);
-        let plain = self.rt.open(&path, OpenOptions { create: true, ..OpenOptions::default() }).await?;
-        self.rt.sync_dir(&self.dir).await?;
+        let plain = self.common.rt.open(&path, OpenOptions { create: true, ..OpenOptions::default() }).await?;
+        self.common.rt.sync_dir(&self.dir).await?;
         let size = plain.size().await?;
         let file_bytes = self.extend(index, &plain, size).await?;
-        let salt = self.rt.next_u64() as u32;
+        let salt = self.common.rt.next_u64() as u32;
         let lap = self.last_lap().next(salt);
         // Determine both at the same moment: a file that becomes free while the note is written belongs to a lap that
         // counts according to the note, and must not be removed.
         let (live_from, surplus) = self.spare_files(lap);
         let frames_before = self.state.borrow().frames_before.unwrap_or(0);
         let begun = NewestLap { lap, file: index, live_from, file_bytes, frames_before };
-        if let Err(error) = super::last_lap::begin(&self.rt, &self.dir, begun).await {
+        if let Err(error) = super::last_lap::begin(&self.common.rt, &self.dir, begun).await {
             surplus.into_iter().rev().for_each(|index| self.state.borrow_mut().free.push_front(index));
             return Err(error);
         }
@@ -389,7 +389,7 @@ impl Journal {
         for index in surplus {
             self.wait_for_erasure(index).await;
             self.state.borrow_mut().extended.remove(&index);
-            self.rt.remove_file(&self.path(index)).await?;
+            self.common.rt.remove_file(&self.path(index)).await?;
         }
         let mut state = self.state.borrow_mut();
         assert!(state.laps.iter().all(|older| older.full && older.lap < lap), "laps follow each other");
@@ -509,7 +509,7 @@ impl Journal {
         }
         current.filling.set(Some(current.fill_start()));
         let ring = self.clone();
-        drop(self.rt.spawn(TaskGroup::Background, "journal zero-fill", async move {
+        drop(self.common.rt.spawn(TaskGroup::Background, "journal zero-fill", async move {
             let result = ring.fill(&current).await;
             current.filling.set(None);
             current.has_filler.set(false);
@@ -522,12 +522,12 @@ impl Journal {
 
     fn wants_fill(&self, current: &Current<File>) -> bool {
         let filled = current.filled.get();
-        let ahead = current.position.get() + self.options.journal_fill_bytes * FILL_AHEAD_SLICES;
+        let ahead = current.position.get() + self.common.options.journal_fill_bytes * FILL_AHEAD_SLICES;
         !current.closed.get() && filled < self.file_bytes && (filled < ahead || self.fills_whole_files.get())
     }
 
     async fn fill(&self, current: &Current<File>) -> Result<(), WriteSyncError> {
-        let slice = self.options.journal_fill_bytes.min(self.file_bytes);
+        let slice = self.common.options.journal_fill_bytes.min(self.file_bytes);
         let zeros = Bytes::from(vec![0; slice as usize]);
         while self.wants_fill(current) {
             let start = current.fill_start();
@@ -546,7 +546,7 @@ impl Journal {
             // A writer that waits for this slice goes first.
             current.filling.set(None);
             self.changed.notify_all();
-            self.rt.yield_now().await;
+            self.common.rt.yield_now().await;
         }
         Ok(())
     }
@@ -626,7 +626,7 @@ impl Journal {
     /// Returns true if no free file is left for the next lap.
     pub(crate) fn is_short(&self) -> bool {
         let state = self.state.borrow();
-        state.free.is_empty() && state.laps.len() >= self.options.journal_files
+        state.free.is_empty() && state.laps.len() >= self.common.options.journal_files
     }
 
     /// Returns true if no free file is left for the next lap, and the current lap is more than half full or missing:

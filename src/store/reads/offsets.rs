@@ -36,7 +36,7 @@ impl Reader {
         search_from: Offset,
     ) -> Result<Option<OffsetFound>, ReadError> {
         let partition = self.loader.loaded(id).await?;
-        let ends = self.partitions.with_log(&partition, |log, epoch| {
+        let ends = self.common.partitions.with_log(&partition, |log, epoch| {
             check_epoch(current_leader_epoch, epoch, log)?;
             if matches!(query, OffsetQuery::Latest(Isolation::ReadUncommitted | Isolation::ReadCommitted)) {
                 check_end_is_known(log)?;
@@ -68,7 +68,7 @@ impl Reader {
         }
         loop {
             self.loader.load(&partition).await?;
-            let (before, readable, end_is_known) = self.partitions.with_log(&partition, |log, _| {
+            let (before, readable, end_is_known) = self.common.partitions.with_log(&partition, |log, _| {
                 ((log.segments.generation(), log.start()), log.ends().high_watermark, check_end_is_known(log))
             })?;
             let start = before.1.max(search_from.0);
@@ -128,7 +128,7 @@ impl Reader {
         entry: Option<TimeEntry>,
         (start, time): (i64, i64),
     ) -> Result<Option<OffsetFound>, ReadError> {
-        let (generation, end) = self.partitions.with_log(partition, |log, _| {
+        let (generation, end) = self.common.partitions.with_log(partition, |log, _| {
             let next = log.segments.iter().map(|s| s.base).find(|base| *base > times.segment);
             (log.segments.generation(), next.unwrap_or(log.end()))
         })?;
@@ -149,7 +149,7 @@ impl Reader {
         if !wrong {
             return Ok(found);
         }
-        self.indexes.suspect_index(partition, times.segment, generation, "an entry does not match its batch");
+        self.storage.indexes.suspect_index(partition, times.segment, generation, "an entry does not match its batch");
         self.search(partition, times.segment.max(start), times.segment, last, |header, bytes| {
             wanted(header).then(|| record_at(start, header, bytes, |t| t >= time)).flatten()
         })
@@ -164,7 +164,7 @@ impl Reader {
     ) -> Result<Option<OffsetFound>, ReadError> {
         let best = loop {
             let changed = partition.changed.notified();
-            let must_wait = || self.partitions.with_log(partition, |log, _| awaits_indexes(log));
+            let must_wait = || self.common.partitions.with_log(partition, |log, _| awaits_indexes(log));
             if !must_wait()? {
                 let best = self.largest_entry(partition).await;
                 if !must_wait()? {
@@ -192,18 +192,20 @@ impl Reader {
     async fn largest_entry(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<Option<TimeEntry>, ReadError> {
         // Read the tail and the segments without an await in between: a flush moves batches from one to the other.
         let (mut best, high_watermark) =
-            self.partitions.with_log(partition, |log, _| (log.resident_max(), log.ends().high_watermark.0))?;
+            self.common.partitions.with_log(partition, |log, _| (log.resident_max(), log.ends().high_watermark.0))?;
         for times in self.segment_times(partition)? {
             let entry = match &times.pending {
                 Some((_, _, max)) => *max,
                 None => {
-                    let index = self.indexes.sealed_index(partition, times.segment, FileKind::TimeIndex).await?;
+                    let index =
+                        self.storage.indexes.sealed_index(partition, times.segment, FileKind::TimeIndex).await?;
                     TimeEntry::last(&index, times.segment)
                 }
             };
             let must_scan = match entry {
                 Some(entry) => entry.offset >= high_watermark,
                 None => self
+                    .common
                     .partitions
                     .with_log(partition, |log, _| log.segments.at(times.segment).is_some_and(Segment::is_rebuilding))?,
             };
@@ -264,7 +266,7 @@ impl Reader {
     }
 
     fn segment_times(&self, partition: &Rc<Partition>) -> Result<Vec<Times>, ReadError> {
-        self.partitions.with_log(partition, |log, _| {
+        self.common.partitions.with_log(partition, |log, _| {
             // That of a sealed segment may come from its index: a wrong one if it is being rebuilt, and an empty one
             // excludes nothing.
             let is_known = |s: &Segment, time: i64| s.index().is_some() || time >= 0 && !s.is_rebuilding();
@@ -300,11 +302,11 @@ impl Reader {
     async fn time_entries(self: &Rc<Self>, partition: &Rc<Partition>, times: &Times) -> Result<Bytes, ReadError> {
         let base = times.segment;
         let Some((written, pending, _)) = &times.pending else {
-            return self.indexes.sealed_index(partition, base, FileKind::TimeIndex).await;
+            return self.storage.indexes.sealed_index(partition, base, FileKind::TimeIndex).await;
         };
         let file = match written {
             0 => Bytes::new(),
-            _ => self.indexes.growing_index(partition, base, FileKind::TimeIndex).await?,
+            _ => self.storage.indexes.growing_index(partition, base, FileKind::TimeIndex).await?,
         };
         let valid = (*written as usize).min(file.len()) / TIME_ENTRY_LEN * TIME_ENTRY_LEN;
         Ok([&file[..valid], &pending[..]].concat().into())
@@ -320,10 +322,10 @@ impl Reader {
         beyond: bool,
         mut pick: impl FnMut(&RecordBatchHeader, &[u8]) -> Option<OffsetFound>,
     ) -> Result<Option<OffsetFound>, ReadError> {
-        let next_segment = self.partitions.with_log(partition, |log, _| {
+        let next_segment = self.common.partitions.with_log(partition, |log, _| {
             log.segments.iter().map(|s| s.base).find(|b| *b > segment).filter(|_| !beyond).unwrap_or(i64::MAX)
         })?;
-        let ends = self.partitions.with_log(partition, |log, _| log.ends())?;
+        let ends = self.common.partitions.with_log(partition, |log, _| log.ends())?;
         let mut offset = from.max(ends.log_start.0);
         while offset < next_segment.min(ends.high_watermark.0) {
             let request = ReadRequest {
@@ -340,7 +342,7 @@ impl Reader {
             }
             for found in batch::batches(&bytes.clone()) {
                 // A gigabyte of batches may be in memory, so that no read waits, and a small one may take long to decompress.
-                self.rt.yield_if_due().await;
+                self.common.rt.yield_if_due().await;
                 let Ok((header, range)) = found else { return Ok(None) };
                 if let Some(found) = pick(&header, &bytes[range]) {
                     return Ok(Some(found));
@@ -366,7 +368,7 @@ impl Reader {
             let is_from_file = (log.start()..log.end()).contains(&end_offset.0) && epoch_of(log, end_offset) != ours;
             Ok::<_, ReadError>((EpochEnd { leader_epoch, end_offset }, is_from_file.then(|| log.segments.version())))
         };
-        let (end, version) = self.partitions.with_log(&partition, look_up)??;
+        let (end, version) = self.common.partitions.with_log(&partition, look_up)??;
         if version.is_none()
             || Box::pin(self.is_end_of_epoch(id, epoch, end.end_offset)).await?
             || version != partition.with(|log| log.segments.version())
@@ -374,12 +376,12 @@ impl Reader {
             return Ok(end);
         }
         if partition.spec.borrow().role != Role::Alone {
-            self.damage.found_damage(id);
+            self.storage.damage.found_damage(id);
         }
         let message = format!(
             "{} is corrupt: it ends epoch {epoch} at offset {}, and the batches there do not. Stop the broker and remove the \
              file, which is then rebuilt",
-            self.files.dir(&partition).join(EPOCHS_FILE).display(),
+            self.storage.files.dir(&partition).join(EPOCHS_FILE).display(),
             end.end_offset
         );
         if self.should_log_failure(id) {
@@ -418,7 +420,7 @@ impl Reader {
 
     pub(crate) async fn producers(self: &Rc<Self>, id: PartitionId) -> Result<Vec<ProducerInfo>, ReadError> {
         let partition = self.loader.loaded(id).await?;
-        self.partitions.with_log(&partition, |log, _| {
+        self.common.partitions.with_log(&partition, |log, _| {
             let mut found: Vec<_> = log
                 .producers
                 .states()

@@ -220,7 +220,7 @@ impl Reader {
 
     /// See [`crate::PartitionLog::read_local_now`].
     pub(crate) fn read_now(&self, id: PartitionId, request: &ReadRequest) -> Option<ReadResult> {
-        let partition = self.partitions.get_active(id).filter(|partition| partition.unpack())?;
+        let partition = self.common.partitions.get_active(id).filter(|partition| partition.unpack())?;
         if request.isolation == Isolation::ReadCommitted
             && partition.with(|log| request.offset < log.ends().last_stable)?
         {
@@ -235,7 +235,7 @@ impl Reader {
 
     /// Decides where to read from.
     fn plan(&self, partition: &Partition, request: &ReadRequest, after: Option<i64>) -> Result<ReadPlan, ReadError> {
-        self.partitions.with_log(partition, |log, epoch| {
+        self.common.partitions.with_log(partition, |log, epoch| {
             check_epoch(request.current_leader_epoch, epoch, log)?;
             log.plan_read(request, after)
         })?
@@ -292,8 +292,12 @@ impl Reader {
                                 // once.
                                 self.pieces.borrow_mut().forget_segment(generation, segment);
                             }
-                            self.damage.reader_is_stuck(&partition, &error.message);
-                            self.damage.read_has_failed(&partition, segment, request.isolation == Isolation::Replica);
+                            self.storage.damage.reader_is_stuck(&partition, &error.message);
+                            self.storage.damage.read_has_failed(
+                                &partition,
+                                segment,
+                                request.isolation == Isolation::Replica,
+                            );
                             return Err(error);
                         }
                     }
@@ -304,7 +308,7 @@ impl Reader {
 
     /// Returns true if the log should tell that a partition cannot be read.
     pub(crate) fn should_log_failure(&self, id: PartitionId) -> bool {
-        let (now, mut told) = (self.rt.now(), self.failures_logged.borrow_mut());
+        let (now, mut told) = (self.common.rt.now(), self.failures_logged.borrow_mut());
         let is_news = told.get(&id).is_none_or(|at| now.since(*at) >= LOG_INTERVAL);
         if is_news {
             told.insert(id, now);
@@ -323,7 +327,7 @@ impl Reader {
         if request.isolation != Isolation::ReadCommitted || result.records.is_empty() {
             return Ok(Some(result));
         }
-        let aborted = self.indexes.aborted_between(partition, request.offset, result.end).await?;
+        let aborted = self.storage.indexes.aborted_between(partition, request.offset, result.end).await?;
         let Some(found) = aborted else { return Ok(None) };
         let of = |txn: &AbortedTxn| AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset };
         result.aborted = found.iter().map(of).collect();
@@ -346,8 +350,8 @@ impl Reader {
             None if offset <= cold.segment => (0, cold.segment, true),
             None => (self.lookup(partition, &cold, offset).await?, cold.segment, false),
         };
-        let path = self.files.segment_path(partition, cold.segment, FileKind::Log);
-        let file = self.files.open(&path).await.map_err(read_failed)?;
+        let path = self.storage.files.segment_path(partition, cold.segment, FileKind::Log);
+        let file = self.storage.files.open(&path).await.map_err(read_failed)?;
         let pace = self.pace(&cold, request);
         let source = Source { cold: &cold, request, file, piece_bytes: pace.piece_bytes() };
         // Trust a position from the index only after a batch was found there.
@@ -361,7 +365,7 @@ impl Reader {
         }
         let Some((start, expected)) = found.start else {
             // In a box, because the futures of all reads would otherwise have space for it.
-            let Some(lost) = Box::pin(lost_offsets(&self.files, partition, cold.segment)).await else {
+            let Some(lost) = Box::pin(lost_offsets(&self.storage.files, partition, cold.segment)).await else {
                 return Ok(None);
             };
             let what = format!(
@@ -390,7 +394,7 @@ impl Reader {
 
     /// Moves the cursor of a reader that has got the batches between two boundaries.
     fn note_served(self: &Rc<Self>, cold: &ColdRead, from: Boundary, to: Boundary) {
-        let (now, mut pieces) = (self.rt.now(), self.pieces.borrow_mut());
+        let (now, mut pieces) = (self.common.rt.now(), self.pieces.borrow_mut());
         let log_position = cold.bytes_before + to.position;
         let is_first = pieces.cursors.at(cold.generation, from.offset).is_none();
         pieces
@@ -398,7 +402,7 @@ impl Reader {
             .advance(cold.generation, Cursor { segment: cold.segment, from, to, log_position, moved: now, is_first });
         let shared = pieces.served(cold, from.position..to.position, now);
         drop(pieces);
-        self.counters.count(|s| {
+        self.common.counters.count(|s| {
             s.cold_bytes += to.position - from.position;
             s.shared_read_bytes += shared;
         });
@@ -417,7 +421,7 @@ impl Reader {
             let generation = log.segments.generation();
             log.bytes_from(offset, |segment| self.pieces.borrow().cursors.position(generation, segment, offset))
         };
-        self.partitions.get_active(id).and_then(|partition| partition.with(count)).unwrap_or(0)
+        self.common.partitions.get_active(id).and_then(|partition| partition.with(count)).unwrap_or(0)
     }
 
     /// Reads a segment from the position of `found` on, until the result is complete. After an error, `found` has the
@@ -445,7 +449,7 @@ impl Reader {
                     if found.is_proven {
                         return Err(damaged(path, at, "no batch header"));
                     }
-                    self.indexes.suspect_index(
+                    self.storage.indexes.suspect_index(
                         partition,
                         cold.segment,
                         cold.generation,
@@ -457,7 +461,7 @@ impl Reader {
             };
             let is_named = header.as_ref().is_ok_and(|h| may_begin_at(h, cold.segment, offset));
             if !std::mem::replace(&mut found.is_proven, true) && !is_named {
-                self.indexes.suspect_index(
+                self.storage.indexes.suspect_index(
                     partition,
                     cold.segment,
                     cold.generation,
@@ -499,9 +503,9 @@ impl Reader {
         let mut computed = 0;
         for part in found.rope.parts(found.end + batch::CRC_START, end) {
             computed = batch::append_crc(computed, part);
-            self.rt.yield_if_due().await;
+            self.common.rt.yield_if_due().await;
         }
-        self.counters.count(|stats| stats.verified_bytes += bytes.end - bytes.start);
+        self.common.counters.count(|stats| stats.verified_bytes += bytes.end - bytes.start);
         if computed != header.crc {
             return Err(BatchError::Crc { received: header.crc, computed });
         }
@@ -559,10 +563,10 @@ impl Reader {
             }
         }
         let Some((valid, _)) = &cold.growing else {
-            let index = self.indexes.sealed_index(partition, base, FileKind::OffsetIndex).await?;
+            let index = self.storage.indexes.sealed_index(partition, base, FileKind::OffsetIndex).await?;
             return Ok(u64::from(OffsetEntry::lookup(&index, base, offset)));
         };
-        let index = self.indexes.growing_index(partition, base, FileKind::OffsetIndex).await?;
+        let index = self.storage.indexes.growing_index(partition, base, FileKind::OffsetIndex).await?;
         Ok(u64::from(OffsetEntry::lookup(&index[..(*valid as usize).min(index.len())], base, offset)))
     }
 }

@@ -50,7 +50,7 @@ impl Reader {
         let request_bytes = (request.max_bytes.saturating_add(batch::HEADER_LEN) as u64).min(AHEAD_BYTES_MAX);
         let last = self.pieces.borrow().cursors.at(cold.generation, request.offset.0);
         let ahead_bytes = last.map(|last| {
-            let requests = AHEAD_TIME.as_micros() / self.rt.now().since(last.moved).as_micros().max(1);
+            let requests = AHEAD_TIME.as_micros() / self.common.rt.now().since(last.moved).as_micros().max(1);
             ((last.to.position - last.from.position) * requests as u64).clamp(request_bytes, AHEAD_BYTES_MAX)
         });
         Pace { request_bytes, ahead_bytes }
@@ -58,7 +58,7 @@ impl Reader {
 
     /// See [`crate::PartitionLog::prepare_read`]. Errors are left to the read that follows.
     pub(crate) fn prepare(self: &Rc<Self>, id: PartitionId, request: ReadRequest) -> Option<usize> {
-        let partition = self.partitions.get_active(id)?;
+        let partition = self.common.partitions.get_active(id)?;
         let cold = cold_part(&partition, &request)?;
         let known = self.known_position(&cold, request.offset.0);
         let (this, pace) = (Rc::clone(self), self.pace(&cold, &request));
@@ -66,7 +66,7 @@ impl Reader {
         if known.is_some_and(|from| self.plan_piece(&cold, from..from + pace.request_bytes, 0).is_none()) {
             return Some(bytes);
         }
-        drop(self.rt.spawn(group_of(&request), "prepare a read", async move {
+        drop(self.common.rt.spawn(group_of(&request), "prepare a read", async move {
             let from = match known {
                 Some(from) => from,
                 None => this.lookup(&partition, &cold, request.offset.0).await.ok()?,
@@ -93,13 +93,13 @@ impl Reader {
             this.plan_piece(cold, from..to, pace.piece_bytes()).filter(|extent| extent.is_admitted)
         };
         plan(self, &cold, from)?;
-        drop(self.rt.spawn::<Option<()>>(group_of(&next), "read ahead", async move {
+        drop(self.common.rt.spawn::<Option<()>>(group_of(&next), "read ahead", async move {
             loop {
                 // All read-ahead has one place in the budget's line, so a request does not wait behind it.
                 let _first = this.ahead_line.acquire(1).await;
                 let len = plan(&this, &cold, from)?.len;
                 let source = this.open_unchanged(&partition, &cold, &next, pace).await?;
-                let grant = this.budget.acquire(len).await;
+                let grant = this.common.budget.acquire(len).await;
                 from = this.begin_read(&source, plan(&this, &cold, from)?, Some(grant)).extent.end();
             }
         }));
@@ -114,8 +114,9 @@ impl Reader {
         request: &'a ReadRequest,
         pace: Pace,
     ) -> Option<Source<'a>> {
-        cold_part(partition, request).filter(|now| now.generation == cold.generation && self.lifecycle.is_open())?;
-        let file = self.files.open_segment(partition, cold.segment).await.ok()?;
+        cold_part(partition, request)
+            .filter(|now| now.generation == cold.generation && self.common.lifecycle.is_open())?;
+        let file = self.storage.files.open_segment(partition, cold.segment).await.ok()?;
         Some(Source { cold, request, file, piece_bytes: pace.piece_bytes() })
     }
 }

@@ -41,7 +41,7 @@ pub(super) fn group_of(request: &ReadRequest) -> TaskGroup {
 impl Reader {
     /// Plans the first piece that is missing of `wanted`.
     pub(super) fn plan_piece(&self, cold: &ColdRead, wanted: Range<u64>, piece_bytes: u64) -> Option<Extent> {
-        self.pieces.borrow().plan(cold, wanted, piece_bytes, self.budget.window())
+        self.pieces.borrow().plan(cold, wanted, piece_bytes, self.common.budget.window())
     }
 
     /// Returns the piece with the first byte of `wanted`, and begins to read it if nobody has.
@@ -53,7 +53,7 @@ impl Reader {
         });
         if !piece.extent.is_admitted {
             // Now, because its reader may never finish.
-            self.pieces.borrow_mut().used(&piece, self.rt.now());
+            self.pieces.borrow_mut().used(&piece, self.common.rt.now());
         }
         piece
     }
@@ -61,31 +61,31 @@ impl Reader {
     /// Returns the bytes of a piece; fewer if the file ends within it.
     pub(super) async fn bytes_of(&self, piece: &Piece, waits: &DiskWaits) -> Result<Bytes, ReadError> {
         if piece.result.get().is_none() {
-            let began = self.rt.now();
+            let began = self.common.rt.now();
             piece.done.notified().await;
             let granted = piece.granted.get().unwrap_or(began).max(began);
             waits.budget.set(waits.budget.get() + granted.since(began));
-            waits.device.set(waits.device.get() + self.rt.now().since(granted));
+            waits.device.set(waits.device.get() + self.common.rt.now().since(granted));
         }
         piece.result.get().expect("it is set before the notification").clone()
     }
 
     pub(super) fn begin_read(self: &Rc<Self>, source: &Source<'_>, extent: Extent, grant: Option<Grant>) -> Rc<Piece> {
-        let (piece, charge) = self.pieces.borrow_mut().insert(extent, self.rt.now());
+        let (piece, charge) = self.pieces.borrow_mut().insert(extent, self.common.rt.now());
         let (this, file, reading) = (Rc::clone(self), source.file.clone(), Rc::clone(&piece));
-        drop(self.rt.spawn(group_of(source.request), "cold read", async move {
+        drop(self.common.rt.spawn(group_of(source.request), "cold read", async move {
             let grant = match grant {
                 Some(grant) => grant,
-                None => this.budget.acquire(extent.len).await,
+                None => this.common.budget.acquire(extent.len).await,
             };
-            reading.granted.set(Some(this.rt.now()));
+            reading.granted.set(Some(this.common.rt.now()));
             let result = match extent.is_large {
                 true => file.read_large_at(extent.key.at, extent.len, grant.bytes).await,
                 false => file.read_at(extent.key.at, extent.len).await,
             };
             drop(grant);
             let len = result.as_ref().map_or(0, Bytes::len);
-            this.counters.count(|s| s.device_read_bytes += len as u64);
+            this.common.counters.count(|s| s.device_read_bytes += len as u64);
             if len < extent.len {
                 this.pieces.borrow_mut().forget(extent.key);
             }

@@ -18,9 +18,9 @@ impl Reader {
         }
         let committed = async {
             while is_awaited() {
-                self.lifecycle.next_progress().await;
+                self.common.lifecycle.next_progress().await;
             }
         };
-        within(&self.rt, TRANSFER_YIELD_MAX, committed).await;
+        within(&self.common.rt, TRANSFER_YIELD_MAX, committed).await;
     }
 }

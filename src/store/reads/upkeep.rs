@@ -22,12 +22,12 @@ impl Reader {
         if self.has_upkeep.replace(true) {
             return;
         }
-        let (reader, rt) = (Rc::downgrade(self), self.rt.clone());
-        drop(self.rt.spawn(TaskGroup::Background, "read cache", async move {
+        let (reader, rt) = (Rc::downgrade(self), self.common.rt.clone());
+        drop(self.common.rt.spawn(TaskGroup::Background, "read cache", async move {
             while let Some(this) = reader.upgrade() {
                 let is_short = this.adapt_limit().await;
                 this.expire(is_short).await;
-                if this.pieces.borrow().is_empty() || !this.lifecycle.is_open() {
+                if this.pieces.borrow().is_empty() || !this.common.lifecycle.is_open() {
                     return this.has_upkeep.set(false);
                 }
                 drop(this);
@@ -38,9 +38,9 @@ impl Reader {
 
     /// Gives pieces the part of the cache that flushed batches leave, as far as the machine has it. Returns true if memory is short.
     async fn adapt_limit(&self) -> bool {
-        let options = &self.options;
+        let options = &self.common.options;
         let whole = options.cache_bytes_grown.max(options.cache_bytes_max);
-        let (least, most) = (limit_min(options), whole.saturating_sub(self.cache.batches().bytes()));
+        let (least, most) = (limit_min(options), whole.saturating_sub(self.storage.cache.batches().bytes()));
         let spare = match options.spare_memory.clone().filter(|_| most > least) {
             Some(ask) => options.helpers.run(move || ask()).await.unwrap_or(0),
             None => i64::MAX,
@@ -51,23 +51,23 @@ impl Reader {
     }
 
     async fn expire(&self, is_short: bool) {
-        let (now, mut generation, mut key) = (self.rt.now(), Some(0), Some(Key::default()));
+        let (now, mut generation, mut key) = (self.common.rt.now(), Some(0), Some(Key::default()));
         while let Some(from) = generation {
             generation = self.pieces.borrow_mut().cursors.expire_next(from, now);
-            self.rt.yield_if_due().await;
+            self.common.rt.yield_if_due().await;
         }
         while let Some(from) = key {
             key = self.pieces.borrow_mut().expire_next(from, is_short, now);
-            self.rt.yield_if_due().await;
+            self.common.rt.yield_if_due().await;
         }
         let is_over = is_short || self.pieces.borrow().is_empty();
         let held = self.cached_bytes();
         self.most_held.set(self.most_held.get().max(held));
         if is_over && held + GIVEN_BACK_AT_ONCE <= self.most_held.get() {
             self.most_held.set(held);
-            if let Some(give_back) = self.options.give_back_memory {
+            if let Some(give_back) = self.common.options.give_back_memory {
                 // It fails only if it panics, and a panic ends the process.
-                let _ = self.options.helpers.run(give_back).await;
+                let _ = self.common.options.helpers.run(give_back).await;
             }
         }
     }

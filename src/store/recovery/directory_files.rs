@@ -64,18 +64,18 @@ impl Loader {
         if !contents.has(METADATA_FILE) {
             return Ok(None);
         }
-        let text = self.files.small_file(&self.files.dir(partition), METADATA_FILE, contents).await;
+        let text = self.storage.files.small_file(&self.storage.files.dir(partition), METADATA_FILE, contents).await;
         let text = text.map_err(StoreError::io("read the topic's id"))?;
         Ok(partition_metadata::decode_expecting(&String::from_utf8_lossy(&text), partition.id.topic))
     }
 
     /// Writes the topic's id into a directory that has segments but no valid id. Returns false if that fails.
     pub(super) async fn repair_topic_id(&self, partition: &Partition) -> bool {
-        let guard = self.files.side_files(partition);
+        let guard = self.storage.files.side_files(partition);
         let path = guard.dir().join(METADATA_FILE);
         tracing::warn!(path = %path.display(), "the topic's id is missing or corrupt; relying on the directory's name");
         let written = guard.write_atomic(&path, partition_metadata::encode(partition.id.topic).as_bytes()).await;
-        written.map_err(|error| self.lifecycle.directory_failed(error)).is_ok()
+        written.map_err(|error| self.common.lifecycle.directory_failed(error)).is_ok()
     }
 
     /// Reads the leader epochs. `None` if the file is missing or corrupt.
@@ -84,7 +84,7 @@ impl Loader {
         dir: &PartitionPath,
         contents: &DirContents,
     ) -> Result<Option<LeaderEpochs>, StoreError> {
-        match self.files.small_file(dir, EPOCHS_FILE, contents).await {
+        match self.storage.files.small_file(dir, EPOCHS_FILE, contents).await {
             Ok(text) => Ok(std::str::from_utf8(&text).ok().and_then(LeaderEpochs::decode)),
             Err(error) if error.kind == IoErrorKind::NotFound => Ok(None),
             Err(error) => Err(StoreError::io("read the leader epochs")(error)),
@@ -101,14 +101,14 @@ impl Loader {
         contents: &DirContents,
     ) -> Result<(IndexBuilder, Vec<u8>), StoreError> {
         let none = || Ok((IndexBuilder::new(base), Vec::new()));
-        let dir = self.files.dir(partition);
+        let dir = self.storage.files.dir(partition);
         let mut files = Vec::new();
         for kind in [FileKind::OffsetIndex, FileKind::TimeIndex] {
             let name = file_name(base, kind);
             if !contents.entries.iter().any(|e| e.name == name) {
                 return none();
             }
-            match self.files.small_file(&dir, &name, contents).await {
+            match self.storage.files.small_file(&dir, &name, contents).await {
                 Ok(bytes) => files.push(bytes),
                 Err(error) if error.kind == IoErrorKind::NotFound => return none(),
                 Err(error) => return Err(StoreError::io("read an index")(error)),
@@ -123,7 +123,8 @@ impl Loader {
         let bytes = match contents.files.get(&file_name(base, FileKind::Log)) {
             Some(whole) => whole.slice((entry.position as usize).min(whole.len())..),
             None => {
-                let file = self.files.open_segment(partition, base).await.map_err(StoreError::io("open a segment"))?;
+                let file =
+                    self.storage.files.open_segment(partition, base).await.map_err(StoreError::io("open a segment"))?;
                 let bytes = file.read_at(u64::from(entry.position), batch::HEADER_LEN).await;
                 bytes.map_err(StoreError::io("read a segment"))?
             }
@@ -147,11 +148,15 @@ impl Loader {
         listing: &Listing,
         contents: &DirContents,
     ) -> Result<(ProducerStates, Option<i64>), StoreError> {
-        let dir = self.files.dir(partition);
+        let dir = self.storage.files.dir(partition);
         for offset in listing.snapshots.iter().rev() {
             let name = file_name(*offset, FileKind::Snapshot);
-            let bytes =
-                self.files.small_file(&dir, &name, contents).await.map_err(StoreError::io("read a snapshot"))?;
+            let bytes = self
+                .storage
+                .files
+                .small_file(&dir, &name, contents)
+                .await
+                .map_err(StoreError::io("read a snapshot"))?;
             if let Some(mut states) = ProducerStates::decode_snapshot(&bytes) {
                 states.expire_some(self.expiry());
                 return Ok((states, Some(*offset)));

@@ -17,7 +17,7 @@ impl Loader {
     /// Returns the log according to its state. `None` if there is no state, if its newest segment is missing or truncated,
     /// or if the journal does not continue where the state ends. A state can be used only once.
     pub(super) async fn log_from_checkpoint(self: &Rc<Self>, partition: &Partition) -> Option<OnDisk> {
-        let (to, bytes) = self.states.take(partition.id)?;
+        let (to, bytes) = self.storage.states.take(partition.id)?;
         let known = self.log_of_state(partition, to, &bytes).await;
         if known.is_none() {
             // The state still proves how far the segments must reach.
@@ -30,9 +30,9 @@ impl Loader {
     async fn log_of_state(self: &Rc<Self>, partition: &Partition, to: i64, bytes: &Bytes) -> Option<OnDisk> {
         let is_compacted = partition.spec.borrow().config.compacted;
         let state = PartitionState::decode(bytes).filter(|_| !is_compacted)?;
-        let newest = self.files.segment_path(partition, state.mark.base, FileKind::Log);
+        let newest = self.storage.files.segment_path(partition, state.mark.base, FileKind::Log);
         // The load that reads the directory meets any error again, and reports it.
-        if self.files.len_together(newest).await.ok()?.ok()? < u64::from(state.mark.position) {
+        if self.storage.files.len_together(newest).await.ok()?.ok()? < u64::from(state.mark.position) {
             return None;
         }
         let start = state.log_start;
@@ -46,9 +46,9 @@ impl Loader {
             // So the next flush writes it again.
             log.files.epochs_outdated();
         }
-        self.lists.keep_rewrite(partition.id);
+        self.storage.lists.keep_rewrite(partition.id);
         if start > 0 {
-            self.removals.sweep_later(partition.id);
+            self.storage.removals.sweep_later(partition.id);
         }
         Some(OnDisk { log, start, settle: false, synced: 0, contents: DirContents::default(), producers_to: to })
     }

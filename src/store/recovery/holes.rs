@@ -32,10 +32,10 @@ impl Loader {
         if partition.was_loaded.get() || partition.is_kept_aside() {
             return Ok(());
         }
-        let dir = self.files.dir(partition);
-        let known = self.files.known_gaps(&dir, contents).await?;
-        let listed = self.lists.saved(partition.id).unwrap_or_default();
-        let rewrite = self.lists.rewrite_of(partition.id);
+        let dir = self.storage.files.dir(partition);
+        let known = self.storage.files.known_gaps(&dir, contents).await?;
+        let listed = self.storage.lists.saved(partition.id).unwrap_or_default();
+        let rewrite = self.storage.lists.rewrite_of(partition.id);
         let is_accepted = known.is_none() && contents.has(GAPS_FILE);
         // Earlier releases have recorded the holes of compaction only in the lists.
         let is_recorded = known.as_ref().is_some_and(|known| known.rewrite == rewrite)
@@ -45,7 +45,7 @@ impl Loader {
         if is_accepted || (is_foreign || is_compacted && !is_recorded) && log.segments.len() > 1 {
             let bases = log.segments.iter().map(|segment| segment.base).collect();
             // On a full disk, the next load records them.
-            drop(self.files.side_files(partition).record_gaps(bases, Vec::new()).await);
+            drop(self.storage.files.side_files(partition).record_gaps(bases, Vec::new()).await);
             return Ok(());
         }
         let known = known.unwrap_or_else(KnownGaps::default);
@@ -80,7 +80,8 @@ impl Loader {
         let indexed = self.last_indexed_position(partition, contents, base).await.filter(|position| *position < size);
         for from in indexed.into_iter().chain([0]) {
             let mut end = base;
-            let scanned = self.files.scan_segment(partition, base, from, |header, _, _| end = header.next_offset().0);
+            let scanned =
+                self.storage.files.scan_segment(partition, base, from, |header, _, _| end = header.next_offset().0);
             if scanned.await.ok()? == size {
                 return Some(end);
             }
@@ -91,7 +92,7 @@ impl Loader {
     async fn last_indexed_position(&self, partition: &Partition, contents: &DirContents, base: i64) -> Option<u64> {
         let name = file_name(base, FileKind::OffsetIndex);
         let at = contents.entries.iter().find(|file| file.name == name)?.len.checked_sub(OFFSET_ENTRY_LEN as u64)?;
-        let index = self.files.open(&self.files.dir(partition).join(name)).await.ok()?;
+        let index = self.storage.files.open(&self.storage.files.dir(partition).join(name)).await.ok()?;
         let entry = index.read_at(at, OFFSET_ENTRY_LEN).await.ok()?;
         OffsetEntry::last(&entry, base).map(|entry| u64::from(entry.position))
     }

@@ -102,7 +102,7 @@ impl Loader {
         }
         self.refused.keep(file).await?;
         self.contents.take(id);
-        self.journal.release_all(id);
+        self.storage.journal.release_all(id);
         Ok(())
     }
 
@@ -167,9 +167,9 @@ impl Loader {
         mut found: impl AsyncFnMut(Entry) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         // The files of older laps may be in use again. Before a load, only a deletion releases batches that were left out.
-        let Some(oldest) = self.journal.oldest_lap_of(id) else { return Ok(()) };
+        let Some(oldest) = self.storage.journal.oldest_lap_of(id) else { return Ok(()) };
         for lap in self.contents.laps().iter().filter(|lap| oldest <= lap.lap) {
-            let file = open(&self.rt, self.journal.dir(), lap.file).await?;
+            let file = open(&self.common.rt, self.storage.journal.dir(), lap.file).await?;
             let mut reader = FrameReader::new(&file);
             for sequence in 0..lap.frames {
                 let Some((_, entries)) = reader.next(Some((lap.lap, sequence))).await? else {
@@ -180,7 +180,7 @@ impl Loader {
                 for entry in entries {
                     found(entry).await?;
                 }
-                self.rt.yield_if_due().await;
+                self.common.rt.yield_if_due().await;
             }
         }
         Ok(())

@@ -47,7 +47,8 @@ pub(super) struct OnDisk {
 impl Loader {
     /// Returns the partition, and loads it if necessary.
     pub(crate) async fn loaded(self: &Rc<Self>, id: PartitionId) -> Result<Rc<Partition>, ReadError> {
-        let partition = self.partitions.get_active(id).ok_or_else(|| self.partitions.unknown_partition(id))?;
+        let partition =
+            self.common.partitions.get_active(id).ok_or_else(|| self.common.partitions.unknown_partition(id))?;
         if !partition.unpack() {
             self.load(&partition).await?;
         }
@@ -63,11 +64,11 @@ impl Loader {
         }
         self.loads.tasks.set(self.loads.tasks.get() + 1);
         let this = self.clone();
-        drop(self.rt.spawn(TaskGroup::Requests, "load partition", async move {
+        drop(self.common.rt.spawn(TaskGroup::Requests, "load partition", async move {
             while let Some(partition) = this.loads.next() {
                 this.load_now(&partition).await;
                 // A load that fails may do so without a wait.
-                this.rt.yield_if_due().await;
+                this.common.rt.yield_if_due().await;
             }
             this.loads.tasks.set(this.loads.tasks.get() - 1);
         }));
@@ -75,17 +76,17 @@ impl Loader {
 
     /// Returns the step that removes the expired producers of a snapshot.
     pub(super) fn expiry(&self) -> ExpiryStep {
-        ExpiryStep::all(self.rt.wall_ms(), self.options.producer_id_expiration_ms)
+        ExpiryStep::all(self.common.rt.wall_ms(), self.common.options.producer_id_expiration_ms)
     }
 
     /// Returns the limit on concurrent loads. Each load opens some files in addition to those that stay open.
     fn loads_max(&self) -> usize {
-        (self.options.open_files_max / 4).clamp(LOADS_MIN, LOADS_MAX)
+        (self.common.options.open_files_max / 4).clamp(LOADS_MIN, LOADS_MAX)
     }
 
     /// See [`crate::PartitionLog::start_load`].
     pub(crate) fn start_load(self: &Rc<Self>, id: PartitionId) {
-        let Some(partition) = self.partitions.get_active(id) else { return };
+        let Some(partition) = self.common.partitions.get_active(id) else { return };
         if partition.with_phase(|phase| {
             let unloaded = matches!(phase, Phase::Unloaded);
             if unloaded {
@@ -103,7 +104,7 @@ impl Loader {
             let changed = partition.changed.notified();
             let start = partition.with_phase(|phase| match phase {
                 Phase::Ready(_) => Some(Ok(())),
-                Phase::Deleted => Some(Err(self.partitions.unknown_partition(partition.id).into())),
+                Phase::Deleted => Some(Err(self.common.partitions.unknown_partition(partition.id).into())),
                 Phase::Loading(_) => None,
                 Phase::Unloaded => {
                     *phase = Phase::Loading(Vec::new());
@@ -126,10 +127,10 @@ impl Loader {
     async fn load_now(self: &Rc<Self>, partition: &Rc<Partition>) {
         let result = self.load_log(partition).await;
         if matches!(result, Err(StoreError::Corrupt(_)))
-            && self.damage.take_perhaps_new(partition.id)
-            && self.directories.has_records_of_earlier_replica(partition.id).await
+            && self.storage.damage.take_perhaps_new(partition.id)
+            && self.storage.directories.has_records_of_earlier_replica(partition.id).await
         {
-            self.damage.begins_anew(partition.id);
+            self.storage.damage.begins_anew(partition.id);
         }
         let queued = partition.with_phase(|phase| {
             let Phase::Loading(queued) = phase else { return None };
@@ -143,58 +144,58 @@ impl Loader {
         let Some(queued) = queued else { return };
         match result {
             Ok(mut log) => {
-                log.producers.active_at_least(earliest_arrival_ms(&self.options, self.rt.wall_ms()));
-                self.counters.add_producers(log.producers.states().len());
-                if let Some(handed) = self.partitions.take_arriving(partition.id) {
+                log.producers.active_at_least(earliest_arrival_ms(&self.common.options, self.common.rt.wall_ms()));
+                self.common.counters.add_producers(log.producers.states().len());
+                if let Some(handed) = self.common.partitions.take_arriving(partition.id) {
                     if let Some(target) = handed.compaction_target {
-                        self.cleaner_queue.request(partition.id, target);
+                        self.storage.cleaner_queue.request(partition.id, target);
                     }
                     handed.put_into(&mut log);
                 }
-                log.segments.loaded(self.partitions.next_generation());
+                log.segments.loaded(self.common.partitions.next_generation());
                 log.segments.set_jitter_salt(partition.jitter_salt());
-                self.damage.forget(partition.id);
+                self.storage.damage.forget(partition.id);
                 partition.is_listed.set(true);
-                let (role, known) = (partition.spec.borrow().role, self.high_watermarks.take(partition.id));
+                let (role, known) = (partition.spec.borrow().role, self.storage.high_watermarks.take(partition.id));
                 if role != Role::Alone {
                     log.recall_high_watermark(known);
                     if known > Some(log.ends().high_watermark.0) {
                         // A power loss has taken unsynced records, and others will get their offsets.
-                        self.high_watermarks.note_change();
+                        self.storage.high_watermarks.note_change();
                     }
                 }
-                let begun = log.begin_epoch(role, self.rt.now());
-                self.journal.pending().add_unflushed(log.journaled_bytes());
+                let begun = log.begin_epoch(role, self.common.rt.now());
+                self.storage.journal.pending().add_unflushed(log.journaled_bytes());
                 let synced = log.synced_end();
                 let flush = log.journaled_bytes() > 0 || !log.files.has_start();
                 let rebuild = log.segments.iter().any(Segment::is_rebuilding);
                 partition.with_phase(|phase| *phase = Phase::Ready(LoadedLog::new(log)));
                 partition.load_error.replace(None);
                 self.commits.report(partition, &begun);
-                let entered = self.rt.now();
+                let entered = self.common.rt.now();
                 for append in queued {
                     self.commits.append_to_log(partition, QueuedAppend { entered, ..append });
                 }
-                self.journal.release(partition.id, synced, !flush);
+                self.storage.journal.release(partition.id, synced, !flush);
                 if flush {
-                    self.flush_queue.push(partition);
+                    self.storage.flush_queue.push(partition);
                 }
                 if self.refused.contains(partition.id) {
                     self.remove_refused_later(partition);
                 }
                 if rebuild {
-                    self.indexes.rebuild_in_background(partition.clone());
+                    self.storage.indexes.rebuild_in_background(partition.clone());
                 }
             }
             Err(error) => {
                 if error.is_damage() && !matches!(error, StoreError::Corrupt(_)) {
-                    self.damage.disk_has_failed(partition.id);
+                    self.storage.damage.disk_has_failed(partition.id);
                 }
                 // Only a follower replaces its files without an operator.
                 let is_follower = partition.spec.borrow().role == Role::Follower;
-                let is_leftover = is_follower && error.is_damage() && self.damage.has_leftovers(partition.id);
+                let is_leftover = is_follower && error.is_damage() && self.storage.damage.has_leftovers(partition.id);
                 if error.is_damage() && partition.spec.borrow().role != Role::Alone {
-                    self.damage.found_damage(partition.id);
+                    self.storage.damage.found_damage(partition.id);
                 }
                 let before = partition.load_error.replace(Some(error.to_string()));
                 // Each request for the partition tries again, so only a new error is logged.
@@ -211,31 +212,31 @@ impl Loader {
 
     async fn load_log(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<Log, StoreError> {
         // After the store has died, the contents of its files are unknown: only another process may use them.
-        if self.lifecycle.state() == StoreState::Dead {
+        if self.common.lifecycle.state() == StoreState::Dead {
             return Err(StoreError::Stopped);
         }
-        if self.damage.is_given_up(partition.id) {
+        if self.storage.damage.is_given_up(partition.id) {
             let why = partition.load_error.get().unwrap_or_default();
             return Err(StoreError::Corrupt(why));
         }
-        if self.options.late_deletions.contains(partition.id) {
+        if self.common.options.late_deletions.contains(partition.id) {
             return Err(StoreError::io("wait until the replica that was here before is deleted")(storage_full()));
         }
         self.refused
             .finish_setting_aside(partition.id)
             .await
             .map_err(StoreError::io("keep the records of an earlier replica"))?;
-        if self.partitions.is_arriving(partition.id) {
+        if self.common.partitions.is_arriving(partition.id) {
             // The partition may have been on this shard before. Files that are still open from then may have been
             // replaced.
-            self.files.forget_dir(&self.files.dir(partition));
+            self.storage.files.forget_dir(&self.storage.files.dir(partition));
         }
         if self.refused.contains(partition.id) {
             self.read_left_out_if_possible(partition).await;
         }
         let is_kept = self.refused.restore(partition.id).await?;
         let loaded = self.load_files(partition).await;
-        if loaded.as_ref().is_err_and(|error| !error.is_full()) && self.lifecycle.is_running() {
+        if loaded.as_ref().is_err_and(|error| !error.is_full()) && self.common.lifecycle.is_running() {
             // Until the partition can be loaded, these records must not keep the journal's files in use.
             if is_kept {
                 self.contents.take(partition.id);
@@ -260,7 +261,7 @@ impl Loader {
         // cover.
         let guard = self.write_guard(partition).await?;
         let found = self.load_segments(&guard, partition).await?;
-        self.states.needs_checkpoint(partition);
+        self.storage.states.needs_checkpoint(partition);
         Ok(found)
     }
 
@@ -297,10 +298,10 @@ impl Loader {
         &'a self,
         partition: &'a Rc<Partition>,
     ) -> Result<WriteGuard<'a, Invalidated>, StoreError> {
-        let guard = match self.files.invalidate(partition).await {
+        let guard = match self.storage.files.invalidate(partition).await {
             // Only a loaded log can delete its records.
             Err(full) if full.kind == IoErrorKind::StorageFull => {
-                self.files.invalidate_to_free_space(partition).await.or(Err(full))
+                self.storage.files.invalidate_to_free_space(partition).await.or(Err(full))
             }
             other => other,
         };
@@ -346,7 +347,7 @@ impl Loader {
         // A log start offset that came from the file need not be written to it again, unless an earlier release wrote it.
         log.load_start(new_start, journaled_start <= start && !lacks_checksum && !is_lost);
         log.assert_invariants();
-        self.lists.is_loaded(partition.id);
+        self.storage.lists.is_loaded(partition.id);
         partition.was_loaded.set(true);
         Ok(log)
     }
@@ -371,7 +372,7 @@ impl Loader {
         if let Some(base) = anew {
             *log = self.start_over(partition, log, base, producers_to).await?;
         }
-        replay_into(log, partition, recovered, producers_to, self.high_watermarks.committed_before(partition))
+        replay_into(log, partition, recovered, producers_to, self.storage.high_watermarks.committed_before(partition))
     }
 
     /// Empties a log that ends before its start, and continues it at `start`. This happens to a follower that was away
@@ -401,8 +402,8 @@ impl Loader {
         }
         let guard = self.write_guard(partition).await?;
         for (base, kind) in old {
-            let path = self.files.segment_path(partition, base, kind);
-            self.files.forget(&path);
+            let path = self.storage.files.segment_path(partition, base, kind);
+            self.storage.files.forget(&path);
             match guard.remove(&path).await {
                 Err(error) if error.kind != IoErrorKind::NotFound => {
                     return Err(StoreError::io("remove a file from before the log's start")(error));
@@ -412,8 +413,10 @@ impl Loader {
         }
         if !keeps_producers && !log.snapshots.files().is_empty() {
             // A power loss must not bring them back once the log continues.
-            let synced = self.files.sync_dir(&self.files.dir(partition)).await;
-            synced.map_err(|e| StoreError::io("remove the snapshots of producers")(self.lifecycle.sync_failed(e)))?;
+            let synced = self.storage.files.sync_dir(&self.storage.files.dir(partition)).await;
+            synced.map_err(|e| {
+                StoreError::io("remove the snapshots of producers")(self.common.lifecycle.sync_failed(e))
+            })?;
         }
         Ok(log.emptied(start, keeps_producers))
     }
@@ -424,31 +427,36 @@ impl Loader {
         partition: &Rc<Partition>,
     ) -> Result<OnDisk, StoreError> {
         if !partition.is_kept_aside() {
-            self.lists.read_once().await?;
+            self.storage.lists.read_once().await?;
         }
-        let dir = self.files.dir(partition);
-        let mut contents = match self.files.read_dir_together(dir.clone(), small_files).await? {
+        let dir = self.storage.files.dir(partition);
+        let mut contents = match self.storage.files.read_dir_together(dir.clone(), small_files).await? {
             Ok(contents) => contents,
             Err(error) if error.kind == IoErrorKind::NotFound => return self.without_directory(partition).await,
             Err(error) => return Err(StoreError::io("read the partition's directory")(error)),
         };
         let topic = self.read_topic_id(partition, &contents).await?;
         if let Some(other) = topic.filter(|topic| *topic != partition.id.topic) {
-            self.directories.set_aside(partition, other, guard.proof()).await?;
+            self.storage.directories.set_aside(partition, other, guard.proof()).await?;
             return self.without_directory(partition).await;
         }
-        if let Some(entries) = self.files.settle_compaction(guard, &contents).await? {
+        if let Some(entries) = self.storage.files.settle_compaction(guard, &contents).await? {
             contents = DirContents { entries, ..DirContents::default() };
         }
         let mut listing = list(&contents.entries);
         listing.has_topic_id = topic.is_some();
         let start = match listing.log_start {
-            true => self.files.read_log_start(&dir, &contents).await?.unwrap_or(0),
+            true => self.storage.files.read_log_start(&dir, &contents).await?.unwrap_or(0),
             // The file may be lost, and deleted records must not reappear.
-            false => self.lists.saved(partition.id).filter(|_| !partition.is_kept_aside()).map_or(0, |list| list.start),
+            false => self
+                .storage
+                .lists
+                .saved(partition.id)
+                .filter(|_| !partition.is_kept_aside())
+                .map_or(0, |list| list.start),
         };
         if contents.has(TXN_INDEXES_FILE) {
-            let text = self.files.small_file(&dir, TXN_INDEXES_FILE, &contents).await;
+            let text = self.storage.files.small_file(&dir, TXN_INDEXES_FILE, &contents).await;
             let text = text.map_err(StoreError::io("read which transaction indexes there are"))?;
             let text = String::from_utf8_lossy(&text);
             let notes = decode_notes(&text);
@@ -461,7 +469,7 @@ impl Loader {
         let bases: Vec<i64> = listing.logs.keys().copied().collect();
         let expected_end = self.check_segments(partition, Some(&contents), start.max(journaled_start), &bases).await?;
         let left = contents.entries.iter().filter(|e| e.name.ends_with(DELETED_FILE_SUFFIX));
-        self.removals.schedule(left.map(|e| dir.join(&e.name)).collect(), Duration::ZERO);
+        self.storage.removals.schedule(left.map(|e| dir.join(&e.name)).collect(), Duration::ZERO);
         if listing.logs.is_empty() {
             let mut empty = self.empty(partition, start);
             empty.settle = self.contents.is_unsettled(&partition.dir_name());
@@ -481,7 +489,7 @@ impl Loader {
         let loaded = self.load_end(partition, &mut listing, &contents, start.max(journaled_start)).await?;
         let (mut log, synced, producers_to) = loaded;
         self.check_end(partition, log.end(), expected_end)?;
-        self.files.repair_cleaner_checkpoint(partition, &mut log, &contents).await;
+        self.storage.files.repair_cleaner_checkpoint(partition, &mut log, &contents).await;
         self.check_holes(partition, &log, &contents, start.max(journaled_start)).await?;
         self.protect_rewrite_number(partition, &contents).await;
         log.files.found(listing.directory(true));
@@ -509,14 +517,14 @@ impl Loader {
     /// records.
     fn remove_refused_later(self: &Rc<Self>, partition: &Rc<Partition>) {
         let (this, partition) = (Rc::clone(self), Rc::clone(partition));
-        drop(self.rt.spawn(TaskGroup::Flush, "flush what was refused", async move {
-            while this.lifecycle.is_running() && !partition.is_gone() {
-                let turn = this.turns.turn(partition.id).await;
+        drop(self.common.rt.spawn(TaskGroup::Flush, "flush what was refused", async move {
+            while this.common.lifecycle.is_running() && !partition.is_gone() {
+                let turn = this.common.turns.turn(partition.id).await;
                 if this.remove_refused(&partition).await.is_ok() {
                     return;
                 }
                 drop(turn);
-                this.rt.sleep(RETRY_AFTER).await;
+                this.common.rt.sleep(RETRY_AFTER).await;
             }
         }));
     }
@@ -540,7 +548,7 @@ impl Loader {
         if !self.load_to_flush(partition).await? {
             return Ok(());
         }
-        self.segments.write_out(partition, Limit::Committed, true).await
+        self.storage.segments.write_out(partition, Limit::Committed, true).await
     }
 
     /// Loads a partition that is to be flushed, unless it is loaded. Returns false if there is nothing to flush: the
@@ -553,6 +561,7 @@ impl Loader {
             return Ok(false);
         }
         Err(self
+            .storage
             .files
             .dir(partition)
             .annotate(IoError::new("load the partition", std::io::Error::other("see the log"))))

@@ -134,7 +134,7 @@ impl Loader {
         contents: &DirContents,
         log_start: i64,
     ) -> Result<(Log, u64, i64), StoreError> {
-        let dir = self.files.dir(partition);
+        let dir = self.storage.files.dir(partition);
         let mut segments = segments_of(listing);
         let (first, last) = (segments[0].base, segments[segments.len() - 1].base);
         let epochs = if listing.epochs { self.read_epochs(&dir, contents).await? } else { None };
@@ -142,7 +142,7 @@ impl Loader {
         let has_txn_index = has_txn_file || listing.txn_indexes.contains_key(&last) || listing.distrusts_txn_indexes;
         let aborted = match has_txn_file {
             _ if listing.distrusts_txn_indexes => None,
-            true => self.indexes.read_txn_index(partition, last, note_of(listing, last)).await?,
+            true => self.storage.indexes.read_txn_index(partition, last, note_of(listing, last)).await?,
             // The index is missing, but a note says that there was one.
             false if has_txn_index => None,
             false => Some(Vec::new()),
@@ -166,7 +166,7 @@ impl Loader {
             from: if has_epochs { producers_from } else { first },
             producers_from,
             synced_offset: snapshot.into_iter().chain(self.synced_by_journal(partition)).max().unwrap_or(0),
-            committed: self.high_watermarks.committed_before(partition),
+            committed: self.storage.high_watermarks.committed_before(partition),
             end: last,
             synced: index.last_position(),
             first_timestamp: None,
@@ -233,7 +233,7 @@ impl Loader {
             start = match (at == first, is_last) {
                 (true, true) if let Some((mark, ..)) = marked => u64::from(mark.last_batch),
                 (true, true) => u64::from(OffsetEntry::lookup(entries, segment.base, found.from)),
-                (true, false) => self.files.position_before(partition, segment.base, found.from).await?,
+                (true, false) => self.storage.files.position_before(partition, segment.base, found.from).await?,
                 (false, _) => 0,
             };
             let size = match whole.filter(|_| is_last) {
@@ -243,11 +243,11 @@ impl Loader {
                 }
                 None => {
                     if is_last && start > 0 && marked.is_none() {
-                        segment.first_timestamp = self.files.first_timestamp(partition, segment.base).await?;
+                        segment.first_timestamp = self.storage.files.first_timestamp(partition, segment.base).await?;
                     }
                     let read = marked.as_ref().map(|(_, _, bytes)| bytes.clone());
                     let add = |header: &RecordBatchHeader, bytes: &[u8], at| found.add(header, bytes, at, is_last);
-                    self.files.scan_on(partition, segment.base, start, read, add).await?
+                    self.storage.files.scan_on(partition, segment.base, start, read, add).await?
                 }
             };
             if is_last {
@@ -256,7 +256,7 @@ impl Loader {
             } else if size < segment.size {
                 return Err(StoreError::Corrupt(format!(
                     "{}: batch at byte {size} of segment {} is corrupt, expected {} bytes",
-                    self.files.dir(partition).display(),
+                    self.storage.files.dir(partition).display(),
                     segment.base,
                     segment.size
                 )));

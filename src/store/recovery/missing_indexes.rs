@@ -24,7 +24,7 @@ impl Loader {
                 _ if listing.distrusts_txn_indexes => true,
                 true => {
                     let note = listing.txn_indexes.get(&base).copied().flatten();
-                    let sound = self.indexes.sound_txn_index(partition, base, next, note).await;
+                    let sound = self.storage.indexes.sound_txn_index(partition, base, next, note).await;
                     listing.txn_indexes.insert(base, sound);
                     sound.is_none()
                 }
@@ -38,26 +38,26 @@ impl Loader {
             if whole {
                 continue;
             }
-            if listing.logs[&base] > self.options.rebuild_at_once_bytes_max {
+            if listing.logs[&base] > self.common.options.rebuild_at_once_bytes_max {
                 listing.rebuild_later.insert(base);
                 continue;
             }
-            let (index, aborts) = self.indexes.scan_for_indexes(partition, base).await?;
-            self.indexes.write_rebuilt(partition, base, &index).await?;
+            let (index, aborts) = self.storage.indexes.scan_for_indexes(partition, base).await?;
+            self.storage.indexes.write_rebuilt(partition, base, &index).await?;
             txn_missing |= aborts;
             if txn_missing && txn_wanted.last() != Some(&base) {
                 txn_wanted.push(base);
             }
         }
         if !txn_wanted.is_empty() {
-            let made = self.indexes.rebuild_txn_indexes(partition, &bases, &txn_wanted).await?;
+            let made = self.storage.indexes.rebuild_txn_indexes(partition, &bases, &txn_wanted).await?;
             listing.indexes.extend(made.iter().map(|(base, _)| (*base, FileKind::TxnIndex)));
             listing.txn_indexes.extend(made.into_iter().map(|(base, note)| (base, Some(note))));
-            let noted = self.indexes.write_txn_notes(partition, &listing.txn_indexes).await;
+            let noted = self.storage.indexes.write_txn_notes(partition, &listing.txn_indexes).await;
             noted.map_err(StoreError::io("note which transaction indexes there are"))?;
         } else if listing.rewrites_txn_notes {
             // A full disk must not prevent the load. The next one adds the checksum then.
-            drop(self.indexes.write_txn_notes(partition, &listing.txn_indexes).await);
+            drop(self.storage.indexes.write_txn_notes(partition, &listing.txn_indexes).await);
         }
         Ok(())
     }

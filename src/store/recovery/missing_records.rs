@@ -52,7 +52,7 @@ impl Loader {
             Err(StoreError::Corrupt(format!(
                 "{}: batches end at offset {in_segments}, but {sign}: the records in between are corrupt or missing. \
                  Restore the directory from a backup; or stop the broker and {way_out}",
-                self.files.dir(partition).display()
+                self.storage.files.dir(partition).display()
             )))
         };
         let without = |path: std::path::Display<'_>| format!("remove {path} to accept the loss");
@@ -63,7 +63,7 @@ impl Loader {
             if !has_segments(on_disk)
                 && let Some(first) = self.contents.with(partition.id, Recovered::last_run).flatten()
             {
-                let (file, spec) = (self.files.dir(partition).join(LOG_START_FILE), partition.spec.borrow());
+                let (file, spec) = (self.storage.files.dir(partition).join(LOG_START_FILE), partition.spec.borrow());
                 way_out = format!(
                     "write the 3 lines \"0\", \"1\" and \"{} {} {first}\" to {} to keep the records from that offset on, \
                      or {way_out}",
@@ -77,7 +77,7 @@ impl Loader {
         let segment = on_disk.log.segments.active();
         let indexed = segment.index().and_then(|index| index.last_entries().0);
         if let Some(entry) = indexed.filter(|entry| entry.offset >= end) {
-            let index = self.files.segment_path(partition, segment.base, FileKind::OffsetIndex);
+            let index = self.storage.files.segment_path(partition, segment.base, FileKind::OffsetIndex);
             return refused(format!("the index contains offset {}", entry.offset), without(index.display()));
         }
         // While the journal still has the start, a power loss may have undone a part of the deletion: then the last
@@ -100,7 +100,7 @@ impl Loader {
             Err(StoreError::Corrupt(format!(
                 "{}: {sign}: acknowledged records are corrupt or missing. Restore the directory from a backup; or, to \
                  accept the loss, stop the broker and remove {}",
-                self.files.dir(partition).display(),
+                self.storage.files.dir(partition).display(),
                 proof
             )))
         };
@@ -113,7 +113,7 @@ impl Loader {
         if on_disk.producers_to > end {
             let snapshot = on_disk.producers_to;
             let sign = format!("the log ends at offset {end}, but there is a producer snapshot at offset {snapshot}");
-            return refused(sign, self.files.segment_path(partition, snapshot, FileKind::Snapshot).display());
+            return refused(sign, self.storage.files.segment_path(partition, snapshot, FileKind::Snapshot).display());
         }
         // No list names the segments of a young replica, or of one that has replaced them all since. As a leader, it would
         // have its followers delete what it lacks.
@@ -122,15 +122,15 @@ impl Loader {
         if began < first
             && partition.spec.borrow().role != Role::Alone
             && !on_disk.contents.entries.is_empty()
-            && self.lists.saved(id).is_none_or(|list| list.bases.is_empty() || list.end <= found.start)
+            && self.storage.lists.saved(id).is_none_or(|list| list.bases.is_empty() || list.end <= found.start)
         {
             let sign = format!("there are no segments with the offsets {began} to {}", first - 1);
-            return refused(sign, self.files.dir(partition).join(EPOCHS_FILE).display());
+            return refused(sign, self.storage.files.dir(partition).join(EPOCHS_FILE).display());
         }
-        let Some(committed) = self.high_watermarks.synced_high_watermark(partition) else { return Ok(()) };
+        let Some(committed) = self.storage.high_watermarks.synced_high_watermark(partition) else { return Ok(()) };
         if committed > end {
             let sign = format!("the log ends at offset {end}, but its high watermark had reached offset {committed}");
-            return refused(sign, self.high_watermarks.dir().display());
+            return refused(sign, self.storage.high_watermarks.dir().display());
         }
         Ok(())
     }

@@ -23,21 +23,21 @@ impl Loader {
         if partition.is_kept_aside() {
             return Ok(None);
         }
-        let dir = self.files.dir(partition);
+        let dir = self.storage.files.dir(partition);
         let rewrite = match contents {
-            Some(contents) => self.files.rewrite_number(&dir, contents).await?,
+            Some(contents) => self.storage.files.rewrite_number(&dir, contents).await?,
             None => 0,
         };
         if rewrite != 0 {
-            self.lists.set_rewrite(partition.id, rewrite);
+            self.storage.lists.set_rewrite(partition.id, rewrite);
         }
-        let Some(list) = self.lists.saved(partition.id) else { return Ok(None) };
+        let Some(list) = self.storage.lists.saved(partition.id) else { return Ok(None) };
         let lost = |what: String| {
             StoreError::Corrupt(format!(
                 "{}: {what}. Restore the directory to its state at the last shutdown (its files may be in lost+found \
                  or in a backup); or stop the broker and remove {} to accept all partitions as they are",
                 dir.display(),
-                self.lists.dir().display()
+                self.storage.lists.dir().display()
             ))
         };
         if contents.is_none() && list.end > 0 {
@@ -51,12 +51,12 @@ impl Loader {
 
     /// Adds the checksum to the rewrite number that [`Self::check_segments`] has read, if an earlier release wrote it.
     pub(super) async fn protect_rewrite_number(&self, partition: &Partition, contents: &DirContents) {
-        let number = self.lists.rewrite_of(partition.id);
+        let number = self.storage.lists.rewrite_of(partition.id);
         let is_unchecked =
             contents.entries.iter().any(|file| file.len == UNCHECKED_LEN as u64 && file.name == REWRITTEN_FILE);
         if is_unchecked && number != 0 && !partition.is_kept_aside() {
             // On a full disk, the next load adds it.
-            drop(self.files.side_files(partition).write_rewrite_number(number).await);
+            drop(self.storage.files.side_files(partition).write_rewrite_number(number).await);
         }
     }
 
@@ -67,8 +67,8 @@ impl Loader {
                 "{}: batches end at offset {end}, expected at least {expected}: the last segment is truncated or \
                  corrupt. Restore it from a backup; or stop the broker and remove {} to accept all partitions as they \
                  are",
-                self.files.dir(partition).display(),
-                self.lists.dir().display()
+                self.storage.files.dir(partition).display(),
+                self.storage.lists.dir().display()
             )));
         }
         Ok(())

@@ -31,51 +31,18 @@ pub(crate) mod refused_partitions;
 mod segment_marks;
 mod unsynced_files;
 
-use crate::checkpoints::high_watermarks::HighWatermarks;
-use crate::checkpoints::segment_lists::SegmentLists;
-use crate::checkpoints::states::StateCheckpoints;
-use crate::cleaner_queue::CleanerQueue;
 use crate::commit::Committer;
 use crate::common::Common;
-use crate::corrupt_replicas::Damage;
-use crate::counters::Counters;
-use crate::files::PartitionFiles;
-use crate::files::directories::Directories;
-use crate::flush_queue::FlushScheduler;
-use crate::indexes::Indexes;
-use crate::journal::Journal;
-use crate::lifecycle::Lifecycle;
-use crate::partition::map::Partitions;
-use crate::partition::truncation_lock::Turns;
 use crate::recovery::journal_contents::JournalContents;
 use crate::recovery::load_queue::Loads;
 use crate::recovery::refused_partitions::RefusedRecords;
-use crate::removals::Removals;
-use crate::segments::SegmentWriter;
-use crate::types::StoreOptions;
-use coreline_io::Runtime;
+use crate::storage::Storage;
 use std::rc::Rc;
 
 /// Loads partitions from their files and from the journal.
 pub(crate) struct Loader {
-    rt: Runtime,
-    options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle>,
-    partitions: Rc<Partitions>,
-    counters: Rc<Counters>,
-    turns: Rc<Turns>,
-    damage: Rc<Damage>,
-    cleaner_queue: Rc<CleanerQueue>,
-    journal: Rc<Journal>,
-    high_watermarks: Rc<HighWatermarks>,
-    lists: Rc<SegmentLists>,
-    states: Rc<StateCheckpoints>,
-    files: Rc<PartitionFiles>,
-    directories: Rc<Directories>,
-    flush_queue: Rc<FlushScheduler>,
-    indexes: Rc<Indexes>,
-    removals: Rc<Removals>,
-    segments: Rc<SegmentWriter>,
+    common: Rc<Common>,
+    storage: Rc<Storage>,
     commits: Rc<Committer>,
     contents: Rc<JournalContents>,
     refused: Rc<RefusedRecords>,
@@ -83,45 +50,16 @@ pub(crate) struct Loader {
 }
 
 impl Loader {
-    #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
     pub(crate) fn new(
-        common: &Common,
-        turns: &Rc<Turns>,
-        damage: &Rc<Damage>,
-        cleaner_queue: &Rc<CleanerQueue>,
-        journal: &Rc<Journal>,
-        high_watermarks: &Rc<HighWatermarks>,
-        lists: &Rc<SegmentLists>,
-        states: &Rc<StateCheckpoints>,
-        files: &Rc<PartitionFiles>,
-        directories: &Rc<Directories>,
-        flush_queue: &Rc<FlushScheduler>,
-        indexes: &Rc<Indexes>,
-        removals: &Rc<Removals>,
-        segments: &Rc<SegmentWriter>,
+        common: &Rc<Common>,
+        storage: &Rc<Storage>,
         commits: &Rc<Committer>,
         contents: &Rc<JournalContents>,
         refused: &Rc<RefusedRecords>,
     ) -> Rc<Self> {
         Rc::new(Self {
-            rt: common.rt.clone(),
-            options: Rc::clone(&common.options),
-            lifecycle: Rc::clone(&common.lifecycle),
-            partitions: Rc::clone(&common.partitions),
-            counters: Rc::clone(&common.counters),
-            turns: Rc::clone(turns),
-            damage: Rc::clone(damage),
-            cleaner_queue: Rc::clone(cleaner_queue),
-            journal: Rc::clone(journal),
-            high_watermarks: Rc::clone(high_watermarks),
-            lists: Rc::clone(lists),
-            states: Rc::clone(states),
-            files: Rc::clone(files),
-            directories: Rc::clone(directories),
-            flush_queue: Rc::clone(flush_queue),
-            indexes: Rc::clone(indexes),
-            removals: Rc::clone(removals),
-            segments: Rc::clone(segments),
+            common: Rc::clone(common),
+            storage: Rc::clone(storage),
             commits: Rc::clone(commits),
             contents: Rc::clone(contents),
             refused: Rc::clone(refused),

@@ -16,10 +16,9 @@
 use crate::common::Common;
 use crate::files::PartitionFiles;
 use crate::frame_reader::FrameReader;
-use crate::lifecycle::Lifecycle;
 use crate::partition::Partition;
 use crate::recovery::journal_contents::{JournalContents, Keep, Recovered};
-use crate::types::{StoreError, StoreOptions};
+use crate::types::StoreError;
 use bytes::Bytes;
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_formats::log::journal::{Entry, FileBuilder, Lap};
@@ -71,9 +70,7 @@ fn unwritable() -> impl FnOnce(IoError) -> StoreError {
 
 /// The files with the journal records of partitions that cannot be loaded.
 pub(crate) struct RefusedRecords {
-    rt: Runtime,
-    options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle>,
+    common: Rc<Common>,
     files: Rc<PartitionFiles>,
     contents: Rc<JournalContents>,
     /// The names of the files, of all shards.
@@ -84,15 +81,13 @@ pub(crate) struct RefusedRecords {
 
 impl RefusedRecords {
     pub(crate) fn new(
-        common: &Common,
+        common: &Rc<Common>,
         files: &Rc<PartitionFiles>,
         contents: &Rc<JournalContents>,
         names: BTreeSet<String>,
     ) -> Rc<Self> {
         Rc::new(Self {
-            rt: common.rt.clone(),
-            options: Rc::clone(&common.options),
-            lifecycle: Rc::clone(&common.lifecycle),
+            common: Rc::clone(common),
             files: Rc::clone(files),
             contents: Rc::clone(contents),
             names: RefCell::new(names),
@@ -101,7 +96,7 @@ impl RefusedRecords {
     }
 
     fn dir(&self) -> PathBuf {
-        self.options.data_dir.join("journal").join(DIRECTORY)
+        self.common.options.data_dir.join("journal").join(DIRECTORY)
     }
 
     pub(super) fn path(&self, id: PartitionId) -> PathBuf {
@@ -115,12 +110,12 @@ impl RefusedRecords {
     /// Begins a new file for a partition. It counts once it is [kept](Self::keep).
     pub(super) async fn create(&self, id: PartitionId, log_start: Option<i64>) -> Result<NewFile, StoreError> {
         let created = async {
-            self.rt.create_dir_all(&self.dir()).await?;
-            self.rt.sync_dir(&self.options.data_dir.join("journal")).await?;
+            self.common.rt.create_dir_all(&self.dir()).await?;
+            self.common.rt.sync_dir(&self.common.options.data_dir.join("journal")).await?;
             let options = OpenOptions { create: true, truncate: true, ..OpenOptions::default() };
-            self.rt.open(&self.unfinished_path(id), options).await
+            self.common.rt.open(&self.unfinished_path(id), options).await
         };
-        let file = created.await.inspect_err(|error| self.lifecycle.check_device(error)).map_err(unwritable())?;
+        let file = created.await.inspect_err(|error| self.common.lifecycle.check_device(error)).map_err(unwritable())?;
         let flushed =
             self.contents.flushed_to(id).map(|to| Entry::Flushed { partition: id, to: Offset(to), mark: None });
         let start = log_start.map(|start| Entry::LogStart { partition: id, start: Offset(start) });
@@ -139,18 +134,18 @@ impl RefusedRecords {
             file.sync_data().await?;
             // Not later: if the rename fails, the file may be there nevertheless.
             self.names.borrow_mut().insert(file_name(id));
-            self.rt.rename(&self.unfinished_path(id), &self.path(id)).await?;
-            self.rt.sync_dir(&self.dir()).await
+            self.common.rt.rename(&self.unfinished_path(id), &self.path(id)).await?;
+            self.common.rt.sync_dir(&self.dir()).await
         };
         let Err(error) = kept.await else { return Ok(()) };
-        self.lifecycle.check_device(&error);
+        self.common.lifecycle.check_device(&error);
         self.discard(id).await;
         Err(unwritable()(error))
     }
 
     /// Frees the space of a file that could not be completed. One that stays is overwritten by the next attempt.
     pub(super) async fn discard(&self, id: PartitionId) {
-        drop(self.rt.remove_file(&self.unfinished_path(id)).await);
+        drop(self.common.rt.remove_file(&self.unfinished_path(id)).await);
     }
 
     /// Returns the names of the partition's files.
@@ -233,7 +228,7 @@ impl RefusedRecords {
         mut found: impl AsyncFnMut(Entry) -> Result<(), StoreError>,
     ) -> Result<bool, StoreError> {
         let unreadable = || StoreError::io("read the partition's part of the journal");
-        let file = self.rt.open(&self.path(id), OpenOptions::default()).await.map_err(unreadable())?;
+        let file = self.common.rt.open(&self.path(id), OpenOptions::default()).await.map_err(unreadable())?;
         let mut reader = FrameReader::new(&file);
         let (mut sequence, mut end, mut borders) = (0, 0, 0);
         while let Some((_, entries)) = reader.next(Some((LAP, sequence))).await? {
@@ -251,8 +246,8 @@ impl RefusedRecords {
     async fn rename_damaged(&self, id: PartitionId) -> IoResult<()> {
         let (name, dir) = (file_name(id), self.dir());
         let damaged = format!("{name}{DAMAGED}");
-        self.rt.rename(&dir.join(&name), &dir.join(&damaged)).await?;
-        self.rt.sync_dir(&dir).await?;
+        self.common.rt.rename(&dir.join(&name), &dir.join(&damaged)).await?;
+        self.common.rt.sync_dir(&dir).await?;
         let mut refused = self.names.borrow_mut();
         refused.remove(&name);
         refused.insert(damaged);
@@ -278,13 +273,13 @@ impl RefusedRecords {
             let ending = if name.ends_with(DAMAGED) { DAMAGED } else { "" };
             match self.files.side_files(partition).move_in(&path, &dir.join(format!("{SET_ASIDE}{ending}"))).await {
                 Ok(()) => self.files.sync_dir(&dir).await?,
-                Err(error) if error.kind == IoErrorKind::NotFound => match self.rt.remove_file(&path).await {
+                Err(error) if error.kind == IoErrorKind::NotFound => match self.common.rt.remove_file(&path).await {
                     Err(error) if error.kind != IoErrorKind::NotFound => return Err(error),
                     _ => {}
                 },
                 Err(error) => return Err(error),
             }
-            self.rt.sync_dir(&self.dir()).await?;
+            self.common.rt.sync_dir(&self.dir()).await?;
             self.names.borrow_mut().remove(&name);
         }
         Ok(())
@@ -306,8 +301,8 @@ impl RefusedRecords {
             return Ok(());
         }
         for name in self.names_of(id) {
-            let target = self.dir().join(format!("{name}.{:016x}{STRAY_SUFFIX}", self.rt.next_u64()));
-            match self.rt.rename(&self.dir().join(&name), &target).await {
+            let target = self.dir().join(format!("{name}.{:016x}{STRAY_SUFFIX}", self.common.rt.next_u64()));
+            match self.common.rt.rename(&self.dir().join(&name), &target).await {
                 Ok(()) => tracing::warn!(
                     partition = %id,
                     "the journal records of an earlier replica were moved to {}. Remove that file if the partition \
@@ -315,9 +310,9 @@ impl RefusedRecords {
                     target.display()
                 ),
                 Err(error) if error.kind == IoErrorKind::NotFound => {}
-                Err(error) => return Err(self.lifecycle.directory_failed(error)),
+                Err(error) => return Err(self.common.lifecycle.directory_failed(error)),
             }
-            self.rt.sync_dir(&self.dir()).await.map_err(|error| self.lifecycle.sync_failed(error))?;
+            self.common.rt.sync_dir(&self.dir()).await.map_err(|error| self.common.lifecycle.sync_failed(error))?;
             self.names.borrow_mut().remove(&name);
         }
         self.earlier.borrow_mut().remove(&id);
@@ -331,15 +326,15 @@ impl RefusedRecords {
         }
         for name in self.names_of(id) {
             self.names.borrow_mut().remove(&name);
-            match self.rt.remove_file(&self.dir().join(name)).await {
+            match self.common.rt.remove_file(&self.dir().join(name)).await {
                 Err(error) if error.kind != IoErrorKind::NotFound => {
                     tracing::warn!(%error, "failed to remove a file with old records of a partition");
-                    self.lifecycle.check_device(&error);
+                    self.common.lifecycle.check_device(&error);
                 }
                 _ => {}
             }
-            if let Err(error) = self.rt.sync_dir(&self.dir()).await {
-                self.lifecycle.sync_failed(error);
+            if let Err(error) = self.common.rt.sync_dir(&self.dir()).await {
+                self.common.lifecycle.sync_failed(error);
             }
         }
     }

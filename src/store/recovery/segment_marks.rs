@@ -36,7 +36,8 @@ impl Loader {
         let bytes = match whole {
             Some(whole) => whole.slice((mark.last_batch as usize).min(whole.len())..),
             None => {
-                let file = self.files.open_segment(partition, base).await.map_err(StoreError::io("open a segment"))?;
+                let file =
+                    self.storage.files.open_segment(partition, base).await.map_err(StoreError::io("open a segment"))?;
                 let bytes = file.read_at(u64::from(mark.last_batch), MARK_READ_BYTES).await;
                 bytes.map_err(StoreError::io("read a segment"))?
             }

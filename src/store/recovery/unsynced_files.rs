@@ -54,7 +54,7 @@ impl Loader {
         }
         let last = log.segments.iter().rev().find(|s| s.is_on_disk());
         let there = last.map_or_else(|| LOG_START_FILE.to_owned(), |s| file_name(s.base, FileKind::Log));
-        let dir = self.files.dir(partition);
+        let dir = self.storage.files.dir(partition);
         let mut unsynced = Unsynced { files: Vec::new(), there: dir.join(there), dir };
         let guard = self.write_guard(partition).await?;
         for (name, from, to) in parts {
@@ -62,7 +62,7 @@ impl Loader {
             unsynced.files.extend(written.map_err(StoreError::io("settle the last segment"))?);
         }
         // The directory's own name was durable before these files were created.
-        self.files.sync_settled(unsynced).await
+        self.storage.files.sync_settled(unsynced).await
     }
 
     /// Writes the bytes `from..to` of a file again (`to` is its end), and truncates the file there, because old batches
@@ -84,7 +84,7 @@ impl Loader {
         let size = file.size().await?;
         let to = to.unwrap_or(size);
         let known = contents.files.get(name).filter(|bytes| bytes.len() as u64 >= to);
-        let failed = |e: IoError| self.lifecycle.write_failed(e);
+        let failed = |e: IoError| self.common.lifecycle.write_failed(e);
         match known {
             Some(bytes) => {
                 let at = from / BLOCK as u64 * BLOCK as u64;
@@ -97,7 +97,7 @@ impl Loader {
             None => {
                 // A write copies what was read.
                 let _memory = self.loads.reserve(2 * to.saturating_sub(from).min(READ_BYTES as u64) as usize).await;
-                write_again(&self.rt, &*file, from, to).await.map_err(failed)?;
+                write_again(&self.common.rt, &*file, from, to).await.map_err(failed)?;
             }
         }
         // A segment may end with a block that is padded with zeros, as after every write. Indexes need their exact

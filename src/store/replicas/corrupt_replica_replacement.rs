@@ -24,11 +24,11 @@ use std::rc::Rc;
 impl Replicas {
     /// See [`crate::PartitionLog::give_up_damaged`].
     pub(crate) fn give_up_damaged(&self, id: PartitionId, is_given_up: bool) {
-        if !is_given_up && self.partitions.get_active(id).is_some_and(|partition| partition.is_ready()) {
+        if !is_given_up && self.common.partitions.get_active(id).is_some_and(|partition| partition.is_ready()) {
             // The next read that fails finds the corruption again.
-            return self.damage.forget_damage(id);
+            return self.storage.damage.forget_damage(id);
         }
-        self.damage.give_up(id, is_given_up);
+        self.storage.damage.give_up(id, is_given_up);
     }
 
     /// See [`crate::LogStore::set_damaged_aside`].
@@ -37,18 +37,18 @@ impl Replicas {
         id: PartitionId,
         is_in_sync: impl Fn(&str, i32) -> bool + 'static,
     ) -> Result<(), ReadError> {
-        let Some(partition) = self.partitions.get_active(id) else { return Ok(()) };
+        let Some(partition) = self.common.partitions.get_active(id) else { return Ok(()) };
         let leader_epoch = partition.spec.borrow().leader_epoch;
         let this = Rc::clone(self);
         let setting_aside = async move {
-            let _turn = this.turns.turn(id).await;
-            if partition.is_ready() && this.damage.is_given_up(id) {
+            let _turn = this.common.turns.turn(id).await;
+            if partition.is_ready() && this.storage.damage.is_given_up(id) {
                 return this.replace_in_use(&partition, leader_epoch, &is_in_sync).await;
             }
             this.replace_unloaded(&partition, leader_epoch, &is_in_sync).await
         };
         // It must not end halfway, as in `truncate_to`.
-        self.rt.spawn(TaskGroup::Replication, "set corrupt files aside", setting_aside).await
+        self.common.rt.spawn(TaskGroup::Replication, "set corrupt files aside", setting_aside).await
     }
 
     /// Lets an empty log take the place of one that is given up and not loaded. It must still follow the leader of
@@ -82,7 +82,7 @@ impl Replicas {
     async fn keep_from_loading(&self, partition: &Partition) -> bool {
         loop {
             let changed = partition.changed.notified();
-            let is_given_up = self.damage.is_given_up(partition.id);
+            let is_given_up = self.storage.damage.is_given_up(partition.id);
             let is_kept = partition.with_phase(|phase| match phase {
                 Phase::Unloaded if is_given_up => {
                     *phase = Phase::Loading(Vec::new());
@@ -103,12 +103,12 @@ impl Replicas {
         partition: &Rc<Partition>,
         is_in_sync: impl Fn(&str, i32) -> bool,
     ) -> Result<(), ReadError> {
-        let (id, dir, name) = (partition.id, self.files.dir(partition), partition.dir_name());
-        let is_leftover = self.damage.has_leftovers(id);
+        let (id, dir, name) = (partition.id, self.storage.files.dir(partition), partition.dir_name());
+        let is_leftover = self.storage.damage.has_leftovers(id);
         if !is_leftover {
-            self.directories.make_room_for_damaged(&dir, is_in_sync).await?;
-        } else if let Some(bytes) = self.directories.bytes_in(&dir).await {
-            self.directories.check_space_to_keep(&dir, bytes).await?;
+            self.storage.directories.make_room_for_damaged(&dir, is_in_sync).await?;
+        } else if let Some(bytes) = self.storage.directories.bytes_in(&dir).await {
+            self.storage.directories.check_space_to_keep(&dir, bytes).await?;
         }
         let not_journaled = |code| ReadError::new(code, "the new start of the log could not be journaled");
         let invalidated = self.commits.journal_deletion(id).await.map_err(not_journaled)?;
@@ -116,30 +116,34 @@ impl Replicas {
         self.contents.forget_flushes(id);
         self.refused.move_into(partition).await.map_err(read_failed)?;
         let suffix = if is_leftover { STRAY_SUFFIX } else { DAMAGED_SUFFIX };
-        let aside =
-            self.directories.rename_away(partition, id.topic, suffix, &invalidated).await.map_err(store_failed)?;
-        self.files.forget_dir(&dir);
-        if aside.is_none() && self.files.list(&dir).await.is_ok_and(|left| !left.is_empty()) {
+        let aside = self
+            .storage
+            .directories
+            .rename_away(partition, id.topic, suffix, &invalidated)
+            .await
+            .map_err(store_failed)?;
+        self.storage.files.forget_dir(&dir);
+        if aside.is_none() && self.storage.files.list(&dir).await.is_ok_and(|left| !left.is_empty()) {
             let dir = dir.display();
             return Err(refused(format!(
                 "{dir}: cannot determine which topic the files belong to. Move the directory elsewhere"
             )));
         }
-        self.files.sync_names().await.map_err(store_failed)?;
+        self.storage.files.sync_names().await.map_err(store_failed)?;
         // Not earlier: without its list, a log that lacks a segment would count as whole.
-        self.states.forget(id);
-        self.lists.forget(id);
-        self.journal.release_all(id);
-        self.damage.forget(id);
-        self.high_watermarks.take(id);
-        self.high_watermarks.keep(id, 0);
-        self.high_watermarks.note_change();
-        self.high_watermarks.write().await;
+        self.storage.states.forget(id);
+        self.storage.lists.forget(id);
+        self.storage.journal.release_all(id);
+        self.storage.damage.forget(id);
+        self.storage.high_watermarks.take(id);
+        self.storage.high_watermarks.keep(id, 0);
+        self.storage.high_watermarks.note_change();
+        self.storage.high_watermarks.write().await;
         if !is_leftover {
-            self.damage.was_replaced(id);
+            self.storage.damage.was_replaced(id);
         }
         // The cleaner may have found the corruption.
-        self.cleaner_queue.try_again(id);
+        self.storage.cleaner_queue.try_again(id);
         match aside {
             Some(aside) if is_leftover => tracing::info!(partition = %name,
                 "the files of an earlier replica are incomplete; fetching all records. They are kept in {}",

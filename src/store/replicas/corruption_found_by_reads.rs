@@ -40,15 +40,16 @@ impl Replicas {
         if let Some((partition, _)) = self.find_damage_in_use(|id, _| can_spare(id)).await
             && can_spare(partition.id)
         {
-            match self.directories.make_room_for_damaged(&self.files.dir(&partition), is_in_sync).await {
-                Ok(()) if self.partitions.get_active(partition.id).is_none() => {}
-                Ok(()) => self.damage.found_damage(partition.id),
+            match self.storage.directories.make_room_for_damaged(&self.storage.files.dir(&partition), is_in_sync).await
+            {
+                Ok(()) if self.common.partitions.get_active(partition.id).is_none() => {}
+                Ok(()) => self.storage.damage.found_damage(partition.id),
                 Err(error) => {
                     tracing::warn!(partition = %partition.dir_name(), "{UNREADABLE}: {}", error.message);
                 }
             }
         }
-        self.damage.has_failed_reads()
+        self.storage.damage.has_failed_reads()
     }
 
     /// See [`crate::LogStore::find_stuck_follower`].
@@ -56,12 +57,12 @@ impl Replicas {
         self: &Rc<Self>,
         can_lead: impl Fn(PartitionId) -> bool,
     ) -> Option<PartitionId> {
-        let now = self.rt.now();
+        let now = self.common.rt.now();
         let is_stuck = |read: &FailedRead| read.stuck_since.is_some_and(|at| now.since(at) >= STUCK_FOR);
         let (partition, read) = self.find_damage_in_use(|id, read| is_stuck(read) && can_lead(id)).await?;
         // It is still to be replaced, once the others can spare it.
         let read = FailedRead { stuck_since: None, ..read };
-        self.damage.put_back(partition.id, read);
+        self.storage.damage.put_back(partition.id, read);
         Some(partition.id)
     }
 
@@ -71,12 +72,12 @@ impl Replicas {
         self: &Rc<Self>,
         is_wanted: impl Fn(PartitionId, &FailedRead) -> bool,
     ) -> Option<(Rc<Partition>, FailedRead)> {
-        let (id, read) = self.damage.next_failed_read(is_wanted)?;
-        let partition = self.partitions.get_active(id)?;
+        let (id, read) = self.storage.damage.next_failed_read(is_wanted)?;
+        let partition = self.common.partitions.get_active(id)?;
         let (this, checked) = (Rc::clone(self), Rc::clone(&partition));
         let check = async move { this.is_damaged_at(&checked, read.offset).await };
-        let is_damaged = self.rt.spawn(TaskGroup::Background, "check a segment", check).await;
-        (is_damaged && self.partitions.get_active(id).is_some()).then_some((partition, read))
+        let is_damaged = self.common.rt.spawn(TaskGroup::Background, "check a segment", check).await;
+        (is_damaged && self.common.partitions.get_active(id).is_some()).then_some((partition, read))
     }
 
     /// Reads the whole segment that holds `offset`. Returns true if a batch of it is corrupt or missing, or the device
@@ -87,13 +88,13 @@ impl Replicas {
             (base, log.flushed_size_of(base).unwrap_or(0), log.segments.generation())
         });
         let Some((base, size, generation)) = segment else { return false };
-        if lost_offsets(&self.files, partition, base).await.is_some() {
+        if lost_offsets(&self.storage.files, partition, base).await.is_some() {
             return true;
         }
         if size == 0 {
             return false;
         }
-        let scanned = self.files.scan_segment(partition, base, 0, |_, _, _| {}).await;
+        let scanned = self.storage.files.scan_segment(partition, base, 0, |_, _, _| {}).await;
         if partition.with(|log| log.segments.generation()) != Some(generation) {
             return false;
         }
@@ -116,11 +117,11 @@ impl Replicas {
             .change_files(partition, async || {
                 check_follows(partition, leader_epoch)?;
                 partition.with(|log| log.undo_uncommitted(ErrorCode::NotLeaderOrFollower, UNREADABLE));
-                let (end, segments) = (partition.with(|log| log.end()), self.lists.current_list(partition));
+                let (end, segments) = (partition.with(|log| log.end()), self.storage.lists.current_list(partition));
                 partition.load_error.replace(Some(UNREADABLE.to_owned()));
                 self.truncation.unload(partition, end.unwrap_or(0));
                 // The segments stay listed: a load after a crash could take the log for whole although one is missing.
-                self.lists.insert(partition.id, segments);
+                self.storage.lists.insert(partition.id, segments);
                 self.replace_unloaded(partition, leader_epoch, is_in_sync).await
             })
             .await

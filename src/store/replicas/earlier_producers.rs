@@ -21,13 +21,17 @@ use std::rc::Rc;
 impl Replicas {
     /// See [`crate::PartitionLog::lacks_producers`].
     pub(crate) fn lacks_producers(&self, id: PartitionId) -> bool {
-        self.partitions.get_active(id).and_then(|partition| partition.with(|log| lacks_producers(log))).unwrap_or(false)
+        self.common
+            .partitions
+            .get_active(id)
+            .and_then(|partition| partition.with(|log| lacks_producers(log)))
+            .unwrap_or(false)
     }
 
     /// See [`crate::PartitionLog::producers_before`].
     pub(crate) fn producers_before(&self, id: PartitionId, start: Offset) -> Option<Bytes> {
         let states =
-            self.partitions.get_active(id)?.with(|log| log.producers.states_at(log.ends().high_watermark.0))?;
+            self.common.partitions.get_active(id)?.with(|log| log.producers.states_at(log.ends().high_watermark.0))?;
         let earlier = states.before(start);
         (!earlier.is_empty()).then(|| earlier.encode_snapshot().into())
     }
@@ -43,14 +47,14 @@ impl Replicas {
         let (this, partition) = (Rc::clone(self), self.loader.loaded(id).await?);
         // It must not end halfway, as in `truncate_to`.
         let taking = async move {
-            let _turn = this.turns.turn(id).await;
+            let _turn = this.common.turns.turn(id).await;
             this.loader.load(&partition).await?;
             check_follows(&partition, leader_epoch)?;
             this.truncation
                 .change_files(&partition, async || this.write_producers(&partition, start.0, &snapshot).await)
                 .await
         };
-        self.rt.spawn(TaskGroup::Replication, "take over producers", taking).await
+        self.common.rt.spawn(TaskGroup::Replication, "take over producers", taking).await
     }
 
     /// The log is held and flushed, so it has a directory, with its start in it.
@@ -61,11 +65,12 @@ impl Replicas {
             return Ok(());
         }
         let written = self
+            .storage
             .files
             .side_files(partition)
-            .write_atomic(&self.files.segment_path(partition, start, FileKind::Snapshot), snapshot)
+            .write_atomic(&self.storage.files.segment_path(partition, start, FileKind::Snapshot), snapshot)
             .await;
-        written.map_err(|error| read_failed(self.lifecycle.directory_failed(error)))?;
+        written.map_err(|error| read_failed(self.common.lifecycle.directory_failed(error)))?;
         partition.with(|log| {
             // A late answer of the leader may have brought batches meanwhile.
             log.undo_uncommitted(ErrorCode::NotLeaderOrFollower, "the log is loading the producer state of its leader");

@@ -50,7 +50,7 @@ impl Replicas {
             *bytes = Bytes::copy_from_slice(bytes);
             copied += bytes.len() as u64;
         }
-        self.counters.count(|stats| stats.copied_bytes += copied);
+        self.common.counters.count(|stats| stats.copied_bytes += copied);
         let Fetched { committed, end, last_epoch, start } =
             self.add_fetched(&partition, leader_epoch, &batches, (gap, high_watermark))?;
         Ok(async move {
@@ -77,35 +77,35 @@ impl Replicas {
             let message = format!("records of leader epoch {leader_epoch}, {} here", spec.leader_epoch);
             return Err(AppendError::new(ErrorCode::FencedLeaderEpoch, message));
         }
-        if !self.lifecycle.is_open() {
+        if !self.common.lifecycle.is_open() {
             return Err(AppendError::stopping());
         }
         check_stays(partition)?;
         if !batches.iter().all(|(header, _)| header.is_control()) {
-            self.commits.space.admit(&spec.topic, Space::BelowHalf)?;
+            self.storage.space.admit(&spec.topic, Space::BelowHalf)?;
         }
         let (sender, committed) = oneshot();
-        let now_ms = self.rt.wall_ms();
+        let now_ms = self.common.rt.wall_ms();
         let arrival_ms = |header: &RecordBatchHeader| match header.base_offset < high_watermark {
-            true => header.max_timestamp.clamp(earliest_arrival_ms(&self.options, now_ms), now_ms),
+            true => header.max_timestamp.clamp(earliest_arrival_ms(&self.common.options, now_ms), now_ms),
             false => now_ms,
         };
         let added = partition.with(|log| {
             let producers = log.producers.states().len();
             let (added, start) = add_to_log(log, &spec, batches, gap, arrival_ms)?;
-            self.counters.add_producers(log.producers.states().len().saturating_sub(producers));
+            self.common.counters.add_producers(log.producers.states().len().saturating_sub(producers));
             let end = Offset(log.end());
             let appended = Appended { base_offset: end, log_append_time_ms: -1, log_start_offset: Offset(log.start()) };
             log.wait_for(end.0, appended, Monotonic::default(), false, AnswerSender::new(sender, None));
             Ok((added, Fetched { committed, end, last_epoch: last_epoch(log), start }))
         });
         let (added, fetched) = added.unwrap_or_else(|| Err(AppendError::stopped()))?;
-        self.counters.count(|stats| {
+        self.common.counters.count(|stats| {
             stats.batches += added.batches;
             stats.bytes += added.bytes as u64;
         });
-        self.commits.space.appended(added.bytes);
-        self.activity.was_used(partition.id, added.bytes, 0);
+        self.storage.space.appended(added.bytes);
+        self.common.activity.was_used(partition.id, added.bytes, 0);
         // The leader has grouped these batches already, and producers wait for them.
         if added.bytes > 0 {
             self.commits.hurry_commit();

@@ -43,19 +43,19 @@ impl Replicas {
     pub(crate) async fn committed_end(self: &Rc<Self>, id: PartitionId) -> Result<(Offset, LeaderEpoch), ReadError> {
         let partition = self.loader.loaded(id).await?;
         // The replica may have been here before. Nothing is fetched until this is noted.
-        if !self.lists.write_if_reset(id).await {
+        if !self.storage.lists.write_if_reset(id).await {
             let message = "failed to record that the replica was recreated";
             return Err(ReadError::new(ErrorCode::KafkaStorageError, message));
         }
         loop {
-            let turn = self.turns.turn(id).await;
+            let turn = self.common.turns.turn(id).await;
             self.loader.load(&partition).await?;
-            if self.damage.is_given_up(id) {
+            if self.storage.damage.is_given_up(id) {
                 // It is about to be reset, and a leader that knows its end could take it for in sync.
                 return Err(ReadError::new(ErrorCode::KafkaStorageError, UNREADABLE));
             }
             let changed = partition.changed.notified();
-            let end = self.partitions.with_log(&partition, |log, _| {
+            let end = self.common.partitions.with_log(&partition, |log, _| {
                 (!log.has_uncommitted()).then(|| {
                     log.tell_end();
                     (Offset(log.end()), last_epoch(log))
@@ -72,10 +72,10 @@ impl Replicas {
     /// See [`crate::PartitionLog::extent`].
     pub(crate) async fn extent(self: &Rc<Self>, id: PartitionId) -> Result<(LogEnd, Offset), ReadError> {
         let partition = self.loader.loaded(id).await?;
-        if self.damage.is_given_up(id) {
+        if self.storage.damage.is_given_up(id) {
             return Err(ReadError::new(ErrorCode::KafkaStorageError, UNREADABLE));
         }
-        self.partitions.with_log(&partition, |log, _| {
+        self.common.partitions.with_log(&partition, |log, _| {
             let EndOffsets { committed, high_watermark, .. } = log.ends();
             (LogEnd { epoch: epoch_before(log, committed), offset: committed }, high_watermark)
         })
@@ -89,7 +89,7 @@ impl Replicas {
     ) -> Result<PlannedTruncation, ReadError> {
         let partition = self.loader.loaded(id).await?;
         let is_compacted = partition.spec.borrow().config.compacted;
-        self.partitions.with_log(&partition, |log, _| {
+        self.common.partitions.with_log(&partition, |log, _| {
             let EndOffsets { log_start, high_watermark, .. } = log.ends();
             let (to, committed_epoch) = (Offset(common_end(log, diverged)), epoch_before(log, high_watermark));
             PlannedTruncation { to, log_start, high_watermark, committed_epoch, is_compacted }
@@ -108,7 +108,7 @@ impl Replicas {
         loop {
             let changed = partition.changed.notified();
             let is_follower = partition.spec.borrow().role == Role::Follower;
-            let found = self.partitions.with_log(&partition, |log, epoch| {
+            let found = self.common.partitions.with_log(&partition, |log, epoch| {
                 check_epoch(Some(leader_epoch), epoch, log)?;
                 if is_follower {
                     return Err(with_ends(not_leader().into(), log));
@@ -138,10 +138,10 @@ impl Replicas {
         // A node that stops drops the tasks that follow leaders. The truncation continues, and the store closes after
         // it: the next startup trusts the files.
         let truncating = async move {
-            let _turn = this.turns.turn(id).await;
+            let _turn = this.common.turns.turn(id).await;
             this.truncate_diverged(&partition, leader_epoch, diverged, check_follows).await
         };
-        self.rt.spawn(TaskGroup::Replication, "truncate a log", truncating).await?;
+        self.common.rt.spawn(TaskGroup::Replication, "truncate a log", truncating).await?;
         self.committed_end(id).await
     }
 
@@ -157,10 +157,10 @@ impl Replicas {
         let this = Rc::clone(self);
         // It must not end halfway, as in `truncate_to`.
         let truncating = async move {
-            let _turn = this.turns.turn(id).await;
+            let _turn = this.common.turns.turn(id).await;
             let aside = this.copy_aside(&partition, leader_epoch, from, check_follows).await?;
             this.truncate_diverged(&partition, leader_epoch, diverged, check_follows).await?;
-            this.counters.count(|stats| stats.set_aside_records += aside.records);
+            this.common.counters.count(|stats| stats.set_aside_records += aside.records);
             tracing::warn!(
                 partition = %partition.dir_name(),
                 records = aside.records,
@@ -169,7 +169,7 @@ impl Replicas {
             );
             Ok(())
         };
-        self.rt.spawn(TaskGroup::Replication, "set records aside", truncating).await
+        self.common.rt.spawn(TaskGroup::Replication, "set records aside", truncating).await
     }
 
     /// See [`Self::truncate_to`]. The caller has the turn.
@@ -183,16 +183,16 @@ impl Replicas {
         self.loader.load(partition).await?;
         self.loader.remove_refused(partition).await.map_err(read_failed)?;
         self.commits.hold(partition).await;
-        let found = self.segments.find_file_end(partition).await.map_err(read_failed);
-        let before = self.partitions.with_log(partition, |log, _| log.ends());
+        let found = self.storage.segments.find_file_end(partition).await.map_err(read_failed);
+        let before = self.common.partitions.with_log(partition, |log, _| log.ends());
         let cut = found
             .and_then(|()| check_role(partition, leader_epoch))
-            .and_then(|()| self.partitions.with_log(partition, |log, _| cut(log, diverged)));
-        self.locks.unlock(partition);
+            .and_then(|()| self.common.partitions.with_log(partition, |log, _| cut(log, diverged)));
+        self.storage.locks.unlock(partition);
         let mut noted = Ok(());
         if let Ok((Cut::Done(end), journaled)) = cut {
-            self.journal.pending().flushed(journaled);
-            self.lifecycle.progressed();
+            self.storage.journal.pending().flushed(journaled);
+            self.common.lifecycle.progressed();
             noted = self.journal_truncation(partition, end).await;
         }
         // Also after an error: the store is closing, and waits for what is not committed.
@@ -204,7 +204,7 @@ impl Replicas {
             Cut::Files(to) => {
                 let is_cut = self.truncation.cut_segments(partition, Offset(to), keeps_role).await?;
                 if is_cut {
-                    self.lists.write_after_truncation().await;
+                    self.storage.lists.write_after_truncation().await;
                 }
                 is_cut
             }
@@ -223,10 +223,10 @@ impl Replicas {
         let entry = Entry::Truncate { partition: partition.id, to: Offset(end) };
         while let Err(code) = self.commits.journal_entry(entry.clone()).await {
             // The deletion of the partition waits for this task, and a full disk perhaps for the deletion.
-            if !self.lifecycle.is_open() || self.partitions.get(partition.id).is_none() {
+            if !self.common.lifecycle.is_open() || self.common.partitions.get(partition.id).is_none() {
                 return Err(ReadError::new(code, "the truncation could not be journaled"));
             }
-            self.rt.sleep(RETRY_AFTER).await;
+            self.common.rt.sleep(RETRY_AFTER).await;
         }
         Ok(())
     }
@@ -235,8 +235,8 @@ impl Replicas {
     /// records for committed that were appended in their place.
     async fn high_watermark_was(&self, partition: &Partition, before: EndOffsets) {
         if partition.with(|log| log.ends().high_watermark < before.high_watermark) == Some(true) {
-            self.high_watermarks.note_change();
-            self.high_watermarks.write().await;
+            self.storage.high_watermarks.note_change();
+            self.storage.high_watermarks.write().await;
         }
     }
 }

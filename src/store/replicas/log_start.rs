@@ -44,7 +44,7 @@ impl Replicas {
         let this = Rc::clone(self);
         // It must not end halfway, as in `truncate_to`.
         let moving = async move { this.move_start_of_follower(&partition, leader_epoch, start).await };
-        self.rt.spawn(TaskGroup::Replication, "move a log start", moving).await
+        self.common.rt.spawn(TaskGroup::Replication, "move a log start", moving).await
     }
 
     /// See [`Self::follow_log_start`].
@@ -54,12 +54,12 @@ impl Replicas {
         leader_epoch: LeaderEpoch,
         start: Offset,
     ) -> Result<(), ReadError> {
-        let _turn = self.turns.turn(partition.id).await;
+        let _turn = self.common.turns.turn(partition.id).await;
         self.loader.load(partition).await?;
         loop {
             let changed = partition.changed.notified();
             check_follows(partition, leader_epoch)?;
-            let ends = self.partitions.with_log(partition, |log, _| log.ends())?;
+            let ends = self.common.partitions.with_log(partition, |log, _| log.ends())?;
             if start <= ends.committed {
                 return self.take_over_start(partition, start.0).await;
             }
@@ -73,7 +73,7 @@ impl Replicas {
     /// See [`crate::PartitionLog::set_low_watermark`].
     pub(crate) fn set_low_watermark(&self, id: PartitionId, leader_epoch: LeaderEpoch, to: Offset) {
         self.low_watermarks.borrow_mut().insert(id, (leader_epoch, to.0));
-        if let Some(partition) = self.partitions.get_active(id) {
+        if let Some(partition) = self.common.partitions.get_active(id) {
             partition.changed.notify_all();
         }
     }
@@ -90,8 +90,11 @@ impl Replicas {
 
     /// See [`crate::PartitionLog::set_followers_begin`].
     pub(crate) fn set_followers_begin(&self, id: PartitionId, leader_epoch: LeaderEpoch, begin: Offset) {
-        let partition =
-            self.partitions.get_active(id).filter(|partition| partition.spec.borrow().leader_epoch == leader_epoch);
+        let partition = self
+            .common
+            .partitions
+            .get_active(id)
+            .filter(|partition| partition.spec.borrow().leader_epoch == leader_epoch);
         if let Some(partition) = partition {
             partition.with(|log| log.set_followers_begin(begin.0));
         }
@@ -100,7 +103,7 @@ impl Replicas {
     /// See [`crate::PartitionLog::deleted_by_all`].
     pub(crate) async fn deleted_by_all(&self, id: PartitionId, start: Offset) -> Result<(), ReadError> {
         loop {
-            let partition = self.partitions.get_active(id).ok_or_else(not_leader)?;
+            let partition = self.common.partitions.get_active(id).ok_or_else(not_leader)?;
             let changed = partition.changed.notified();
             let (role, epoch) = {
                 let spec = partition.spec.borrow();
@@ -127,7 +130,7 @@ impl Replicas {
             == Some(true)
         {
             // Otherwise the active segment would stay until the next record.
-            self.segments.roll_if_possible(partition, start).await.map_err(read_failed)?;
+            self.storage.segments.roll_if_possible(partition, start).await.map_err(read_failed)?;
         }
         self.retention.begin_at(partition, start).await.map_err(store_failed)
     }
@@ -136,7 +139,7 @@ impl Replicas {
     async fn begin_after_end(self: &Rc<Self>, partition: &Rc<Partition>, start: Offset) -> Result<(), ReadError> {
         self.truncation
             .change_after(Flush::IfSpace, partition, async || {
-                let guard = self.files.invalidate_to_free_space(partition).await.map_err(not_journaled)?;
+                let guard = self.storage.files.invalidate_to_free_space(partition).await.map_err(not_journaled)?;
                 // From here on, each load empties the log, however many of its files are left.
                 let entry = Entry::LogStart { partition: partition.id, start };
                 self.commits.journal_entry(entry).await.map_err(not_journaled)?;
@@ -147,7 +150,7 @@ impl Replicas {
                 });
                 for base in bases.unwrap_or_default() {
                     for kind in FileKind::SEGMENT.into_iter().rev() {
-                        guard.rename_deleted(&self.files.segment_path(partition, base, kind)).await;
+                        guard.rename_deleted(&self.storage.files.segment_path(partition, base, kind)).await;
                     }
                 }
                 self.contents.put(partition.id, Recovered { log_start: Some(start.0), ..Recovered::default() });
@@ -185,26 +188,28 @@ impl Replicas {
             .change_after(flush, partition, async || {
                 may_empty()?;
                 // A log that is held is not in the lists. With its old list, a load after a crash would miss its segments.
-                self.lists.write().await;
-                self.high_watermarks.expect_shorter_log(partition, 0).await;
+                self.storage.lists.write().await;
+                self.storage.high_watermarks.expect_shorter_log(partition, 0).await;
                 let invalidated = self.commits.journal_deletion(partition.id).await.map_err(not_journaled)?;
                 let removed = match old_files {
-                    OldFiles::Remove => self.directories.remove_dir_of(partition, &invalidated).await.map(|()| None),
+                    OldFiles::Remove => {
+                        self.storage.directories.remove_dir_of(partition, &invalidated).await.map(|()| None)
+                    }
                     OldFiles::SetAside => self.set_dir_aside(partition, &invalidated).await,
                 };
                 self.truncation.unload(partition, 0);
-                self.states.forget(partition.id);
-                self.lists.forget(partition.id);
-                self.journal.release_all(partition.id);
+                self.storage.states.forget(partition.id);
+                self.storage.lists.forget(partition.id);
+                self.storage.journal.release_all(partition.id);
                 removed.map_err(store_failed)
             })
             .await
     }
 
     async fn set_dir_aside(&self, partition: &Partition, proof: &Invalidated) -> Result<Option<PathBuf>, StoreError> {
-        let aside = self.directories.rename_away(partition, partition.id.topic, OUTDATED_SUFFIX, proof).await;
-        self.files.forget_dir(&self.files.dir(partition));
-        self.files.sync_names().await?;
+        let aside = self.storage.directories.rename_away(partition, partition.id.topic, OUTDATED_SUFFIX, proof).await;
+        self.storage.files.forget_dir(&self.storage.files.dir(partition));
+        self.storage.files.sync_names().await?;
         aside
     }
 

@@ -21,7 +21,7 @@ impl Replicas {
     /// Returns the offsets that a rewind to `to` removes. The caller has the turn.
     async fn surplus(&self, partition: &Rc<Partition>, to: Offset) -> Result<Range<Offset>, ReadError> {
         self.loader.load(partition).await?;
-        let ends = self.partitions.with_log(partition, |log, _| log.ends())?;
+        let ends = self.common.partitions.with_log(partition, |log, _| log.ends())?;
         if ends.log_start > to && partition.spec.borrow().config.tiering.is_some() {
             let message = format!(
                 "offsets {to} to {} were never mirrored and are only in tiered storage, where they cannot be set aside; \
@@ -41,7 +41,7 @@ impl Replicas {
         from: Offset,
     ) -> Result<(PathBuf, Range<Offset>), ReadError> {
         let partition = self.loader.loaded(id).await?;
-        let _turn = self.turns.turn(id).await;
+        let _turn = self.common.turns.turn(id).await;
         let surplus = self.surplus(&partition, from).await?;
         let aside = self.copy_aside(&partition, leader_epoch, surplus.start, check_leads_mirrored).await?;
         if aside.end < surplus.end {
@@ -49,7 +49,7 @@ impl Replicas {
                 format!("the records from offset {} on cannot be read, and so cannot be set aside", aside.end);
             return Err(ReadError::new(ErrorCode::KafkaStorageError, message));
         }
-        self.counters.count(|stats| stats.set_aside_records += aside.records);
+        self.common.counters.count(|stats| stats.set_aside_records += aside.records);
         Ok((aside.directory, surplus))
     }
 
@@ -64,7 +64,7 @@ impl Replicas {
         let this = Rc::clone(self);
         // It must not end halfway, as in `truncate_to`.
         let truncating = async move {
-            let _turn = this.turns.turn(id).await;
+            let _turn = this.common.turns.turn(id).await;
             this.surplus(&partition, to).await?;
             let diverged = Diverged { epoch: leader_epoch, end: to };
             this.truncate_diverged(&partition, leader_epoch, diverged, check_leads_mirrored).await?;
@@ -79,6 +79,6 @@ impl Replicas {
             }
             Ok(())
         };
-        self.rt.spawn(TaskGroup::Replication, "rewind a log", truncating).await
+        self.common.rt.spawn(TaskGroup::Replication, "rewind a log", truncating).await
     }
 }

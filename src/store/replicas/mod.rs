@@ -26,35 +26,20 @@ mod removed_tombstones;
 mod set_aside;
 mod skip_to_uploaded_end;
 
-use crate::checkpoints::high_watermarks::HighWatermarks;
-use crate::checkpoints::segment_lists::SegmentLists;
-use crate::checkpoints::states::StateCheckpoints;
-use crate::cleaner_queue::CleanerQueue;
 use crate::commit::Committer;
 use crate::common::Common;
-use crate::corrupt_replicas::Damage;
-use crate::counters::Counters;
-use crate::files::PartitionFiles;
-use crate::files::directories::Directories;
-use crate::journal::Journal;
-use crate::lifecycle::Lifecycle;
 use crate::partition::Partition;
-use crate::partition::map::Partitions;
-use crate::partition::truncation_lock::Turns;
-use crate::partition_load::Activity;
 use crate::reads::Reader;
 use crate::recovery::Loader;
 use crate::recovery::journal_contents::JournalContents;
 use crate::recovery::refused_partitions::RefusedRecords;
 use crate::retention::Retention;
-use crate::segment_locks::SegmentLocks;
-use crate::segments::SegmentWriter;
+use crate::storage::Storage;
 use crate::truncation::Truncation;
-use crate::types::{ReadError, Role, StoreOptions};
+use crate::types::{ReadError, Role};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::id_map::IdMap;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_io::Runtime;
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -69,23 +54,8 @@ pub struct Diverged {
 
 /// What leaders and followers do with their logs besides appends and reads.
 pub(crate) struct Replicas {
-    rt: Runtime,
-    options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle>,
-    partitions: Rc<Partitions>,
-    counters: Rc<Counters>,
-    activity: Rc<Activity>,
-    turns: Rc<Turns>,
-    damage: Rc<Damage>,
-    cleaner_queue: Rc<CleanerQueue>,
-    journal: Rc<Journal>,
-    high_watermarks: Rc<HighWatermarks>,
-    lists: Rc<SegmentLists>,
-    states: Rc<StateCheckpoints>,
-    files: Rc<PartitionFiles>,
-    directories: Rc<Directories>,
-    locks: Rc<SegmentLocks>,
-    segments: Rc<SegmentWriter>,
+    common: Rc<Common>,
+    storage: Rc<Storage>,
     commits: Rc<Committer>,
     contents: Rc<JournalContents>,
     refused: Rc<RefusedRecords>,
@@ -101,19 +71,8 @@ pub(crate) struct Replicas {
 impl Replicas {
     #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
     pub(crate) fn new(
-        common: &Common,
-        activity: &Rc<Activity>,
-        turns: &Rc<Turns>,
-        damage: &Rc<Damage>,
-        cleaner_queue: &Rc<CleanerQueue>,
-        journal: &Rc<Journal>,
-        high_watermarks: &Rc<HighWatermarks>,
-        lists: &Rc<SegmentLists>,
-        states: &Rc<StateCheckpoints>,
-        files: &Rc<PartitionFiles>,
-        directories: &Rc<Directories>,
-        locks: &Rc<SegmentLocks>,
-        segments: &Rc<SegmentWriter>,
+        common: &Rc<Common>,
+        storage: &Rc<Storage>,
         commits: &Rc<Committer>,
         contents: &Rc<JournalContents>,
         refused: &Rc<RefusedRecords>,
@@ -123,23 +82,8 @@ impl Replicas {
         truncation: &Rc<Truncation>,
     ) -> Rc<Self> {
         Rc::new(Self {
-            rt: common.rt.clone(),
-            options: Rc::clone(&common.options),
-            lifecycle: Rc::clone(&common.lifecycle),
-            partitions: Rc::clone(&common.partitions),
-            counters: Rc::clone(&common.counters),
-            activity: Rc::clone(activity),
-            turns: Rc::clone(turns),
-            damage: Rc::clone(damage),
-            cleaner_queue: Rc::clone(cleaner_queue),
-            journal: Rc::clone(journal),
-            high_watermarks: Rc::clone(high_watermarks),
-            lists: Rc::clone(lists),
-            states: Rc::clone(states),
-            files: Rc::clone(files),
-            directories: Rc::clone(directories),
-            locks: Rc::clone(locks),
-            segments: Rc::clone(segments),
+            common: Rc::clone(common),
+            storage: Rc::clone(storage),
             commits: Rc::clone(commits),
             contents: Rc::clone(contents),
             refused: Rc::clone(refused),
@@ -153,7 +97,7 @@ impl Replicas {
 
     /// See [`crate::PartitionLog::set_high_watermark`].
     pub(crate) fn set_high_watermark(&self, id: PartitionId, leader_epoch: LeaderEpoch, to: Offset) {
-        let Some(partition) = self.partitions.get_active(id) else { return };
+        let Some(partition) = self.common.partitions.get_active(id) else { return };
         let (role, epoch) = {
             let spec = partition.spec.borrow();
             (spec.role, spec.leader_epoch)
@@ -165,7 +109,7 @@ impl Replicas {
 
     /// See [`crate::PartitionLog::refuse_waiting`].
     pub(crate) fn refuse_waiting(&self, id: PartitionId, message: &str) {
-        if let Some(partition) = self.partitions.get_active(id) {
+        if let Some(partition) = self.common.partitions.get_active(id) {
             partition.with_unless_packed(|log| log.refuse_waiting(message));
         }
     }

@@ -22,9 +22,9 @@ use std::rc::Rc;
 impl Replicas {
     /// See [`crate::PartitionLog::removed_end`].
     pub(crate) async fn removed_end(self: &Rc<Self>, id: PartitionId) -> Result<Offset, ReadError> {
-        let partition = self.partitions.get_active(id).ok_or_else(not_leader)?;
-        let mut checkpoint = self.files.cleaner_checkpoint(&partition).await.map_err(read_failed)?;
-        self.partitions.with_log(&partition, |log, _| {
+        let partition = self.common.partitions.get_active(id).ok_or_else(not_leader)?;
+        let mut checkpoint = self.storage.files.cleaner_checkpoint(&partition).await.map_err(read_failed)?;
+        self.common.partitions.with_log(&partition, |log, _| {
             if checkpoint.removed_end > log.end() {
                 // An unclean election has chosen an incomplete copy. The records that it gets from now on are whole.
                 checkpoint.removed_end = log.end();
@@ -44,16 +44,16 @@ impl Replicas {
         let (this, partition) = (Rc::clone(self), self.loader.loaded(id).await?);
         // It must not end halfway, as in `truncate_to`.
         let checking = async move {
-            let _turn = this.turns.turn(id).await;
+            let _turn = this.common.turns.turn(id).await;
             this.loader.load(&partition).await?;
-            if !this.locks.lock_unless_stuck(&partition).await.map_err(read_failed)? {
+            if !this.storage.locks.lock_unless_stuck(&partition).await.map_err(read_failed)? {
                 return Err(not_leader().into());
             }
             let continues = this.take_over_removed_end(&partition, leader_epoch, removed_end).await;
-            this.locks.unlock(&partition);
+            this.storage.locks.unlock(&partition);
             continues
         };
-        self.rt.spawn(TaskGroup::Replication, "compare removed tombstones", checking).await
+        self.common.rt.spawn(TaskGroup::Replication, "compare removed tombstones", checking).await
     }
 
     /// See [`crate::PartitionLog::begin_again`].
@@ -67,11 +67,11 @@ impl Replicas {
         let (this, partition) = (Rc::clone(self), self.loader.loaded(id).await?);
         // It must not end halfway, as in `truncate_to`.
         let emptying = async move {
-            let _turn = this.turns.turn(id).await;
+            let _turn = this.common.turns.turn(id).await;
             this.loader.load(&partition).await?;
             this.loader.remove_refused(&partition).await.map_err(read_failed)?;
             if keeps_files {
-                this.directories.make_room_for_damaged(&this.files.dir(&partition), is_in_sync).await?;
+                this.storage.directories.make_room_for_damaged(&this.storage.files.dir(&partition), is_in_sync).await?;
             }
             let old_files = if keeps_files { OldFiles::SetAside } else { OldFiles::Remove };
             let aside = this.empty_log(&partition, old_files, || check_follows(&partition, leader_epoch)).await?;
@@ -83,7 +83,7 @@ impl Replicas {
             );
             Ok(())
         };
-        self.rt.spawn(TaskGroup::Replication, "begin a log again", emptying).await
+        self.common.rt.spawn(TaskGroup::Replication, "begin a log again", emptying).await
     }
 
     /// See [`RemovedTombstones::continue_log`]. The caller holds the segments lock.
@@ -93,19 +93,20 @@ impl Replicas {
         leader_epoch: LeaderEpoch,
         removed_end: Offset,
     ) -> Result<bool, ReadError> {
-        let own = self.files.cleaner_checkpoint(partition).await.map_err(read_failed)?;
+        let own = self.storage.files.cleaner_checkpoint(partition).await.map_err(read_failed)?;
         check_follows(partition, leader_epoch)?;
         let log = self
+            .common
             .partitions
             .with_log(partition, |log, _| FollowerLog { offsets: Offset(log.start())..Offset(log.end()) })?;
         if !log.can_continue(removed_end) {
             return Ok(false);
         }
         if own.removed_end < removed_end.0 {
-            self.segments.make_dir(partition).await.map_err(read_failed)?;
+            self.storage.segments.make_dir(partition).await.map_err(read_failed)?;
             let new = CleanerCheckpoint { removed_end: removed_end.0, ..own };
-            let written = self.files.write_cleaner_checkpoint(partition, new).await;
-            written.map_err(|error| read_failed(self.lifecycle.directory_failed(error)))?;
+            let written = self.storage.files.write_cleaner_checkpoint(partition, new).await;
+            written.map_err(|error| read_failed(self.common.lifecycle.directory_failed(error)))?;
         }
         Ok(true)
     }

@@ -41,8 +41,8 @@ impl Replicas {
         from: Offset,
         check_role: CheckRole,
     ) -> Result<SetAside, ReadError> {
-        let (id, data_dir) = (partition.id, &self.options.data_dir);
-        let end = self.partitions.with_log(partition, |log, _| log.end())?;
+        let (id, data_dir) = (partition.id, &self.common.options.data_dir);
+        let end = self.common.partitions.with_log(partition, |log, _| log.end())?;
         let records = u128::from(end.abs_diff(from.0) as u32);
         let truncation =
             records << 96 | u128::from(leader_epoch.0.unsigned_abs()) << 64 | u128::from(from.0.unsigned_abs());
@@ -50,8 +50,8 @@ impl Replicas {
         let name = directory_aside(&topic, id.index.0, id.topic.0.as_u128() ^ truncation, TRUNCATED_SUFFIX);
         let mut aside = SetAside { directory: data_dir.join(name), records: 0, end: from };
         let (bytes, free) =
-            (self.reader.bytes_from(id, from), self.rt.free_bytes(data_dir).await.map_err(read_failed)?);
-        let earlier = self.rt.list_dir(&aside.directory).await.unwrap_or_default();
+            (self.reader.bytes_from(id, from), self.common.rt.free_bytes(data_dir).await.map_err(read_failed)?);
+        let earlier = self.common.rt.list_dir(&aside.directory).await.unwrap_or_default();
         let bytes = bytes.saturating_sub(earlier.iter().map(|file| file.len).sum());
         // A part stays free: on a full disk, all partitions would refuse writes.
         if free / 5 * 4 < bytes {
@@ -62,12 +62,12 @@ impl Replicas {
             return Err(ReadError::new(ErrorCode::KafkaStorageError, message));
         }
         check_role(partition, leader_epoch)?;
-        self.rt.create_dir_all(&aside.directory).await.map_err(read_failed)?;
-        self.rt.sync_dir(data_dir).await.map_err(|e| read_failed(self.lifecycle.sync_failed(e)))?;
+        self.common.rt.create_dir_all(&aside.directory).await.map_err(read_failed)?;
+        self.common.rt.sync_dir(data_dir).await.map_err(|e| read_failed(self.common.lifecycle.sync_failed(e)))?;
         loop {
             let offset = aside.end;
             check_role(partition, leader_epoch)?;
-            if !self.lifecycle.is_open() {
+            if !self.common.lifecycle.is_open() {
                 return Err(ReadError::new(ErrorCode::NotLeaderOrFollower, "the broker is shutting down"));
             }
             let (isolation, current_leader_epoch) = (Isolation::Replica, None);
@@ -80,9 +80,9 @@ impl Replicas {
                     let is_follower = partition.spec.borrow().role == Role::Follower;
                     if is_follower {
                         // Each further copy takes another unclean election, so a failing disk is not filled with them.
-                        self.damage.allow_another_replacement(id);
+                        self.storage.damage.allow_another_replacement(id);
                         if self.find_damage_in_use(|failed, _| failed == id).await.is_some() {
-                            self.damage.found_damage(id);
+                            self.storage.damage.found_damage(id);
                         }
                     }
                     let message = format!(
@@ -95,10 +95,11 @@ impl Replicas {
             let headers: Vec<_> = batch::batches(&file).map_while(Result::ok).map(|(header, _)| header).collect();
             let Some((first, last)) = headers.first().zip(headers.last()) else { return Ok(aside) };
             let path = aside.directory.join(file_name(first.base_offset.0, FileKind::Log));
-            self.rt
+            self.common
+                .rt
                 .write_large_file_atomic(&path, file)
                 .await
-                .map_err(|e| read_failed(self.lifecycle.partition_file_failed(e)))?;
+                .map_err(|e| read_failed(self.common.lifecycle.partition_file_failed(e)))?;
             aside.records += headers.iter().map(|header| u64::from(header.record_count.unsigned_abs())).sum::<u64>();
             aside.end = last.next_offset();
         }

@@ -28,16 +28,18 @@ impl Replicas {
         let (this, partition) = (Rc::clone(self), self.loader.loaded(id).await?);
         // It must not end halfway, as in `truncate_to`.
         let skipping = async move {
-            let _turn = this.turns.turn(id).await;
+            let _turn = this.common.turns.turn(id).await;
             this.loader.load(&partition).await?;
             // That writes a snapshot of the producers. An older one could have a transaction open whose marker is deleted now.
             let has_producers = partition.with(|log| !log.producers.states().is_empty()) == Some(true);
-            if has_producers && !this.segments.roll_at(&partition, skipped.start.0).await.map_err(read_failed)? {
+            if has_producers
+                && !this.storage.segments.roll_at(&partition, skipped.start.0).await.map_err(read_failed)?
+            {
                 return check_leads(&partition, epoch).map(|()| false);
             }
             this.truncation.change_files(&partition, async || this.skip_held(&partition, epoch, skipped).await).await
         };
-        self.rt.spawn(TaskGroup::Replication, "skip uploaded records", skipping).await
+        self.common.rt.spawn(TaskGroup::Replication, "skip uploaded records", skipping).await
     }
 
     async fn skip_held(
@@ -46,7 +48,7 @@ impl Replicas {
         epoch: LeaderEpoch,
         Range { start: end, end: start }: Range<Offset>,
     ) -> Result<bool, ReadError> {
-        let _guard = self.files.invalidate(partition).await.map_err(read_failed)?;
+        let _guard = self.storage.files.invalidate(partition).await.map_err(read_failed)?;
         check_leads(partition, epoch)?;
         // The marker of an open transaction may be among the skipped records.
         let is_stable = |log: &Log| log.ends().last_stable == end && log.producers.states().first_unstable().is_none();

@@ -24,7 +24,7 @@ impl Retention {
             let message = "records cannot be deleted from a topic whose cleanup.policy is only compact";
             return Err(ReadError::new(ErrorCode::PolicyViolation, message));
         }
-        let start = self.partitions.with_log(&partition, |log, _| {
+        let start = self.common.partitions.with_log(&partition, |log, _| {
             let EndOffsets { log_start, high_watermark, .. } = log.ends();
             if to.0 == -1 || to > high_watermark {
                 check_end_is_known(log)?;
@@ -37,9 +37,9 @@ impl Retention {
             Ok(to)
         })??;
         if partition.with(|log| log.end() == start && log.segments.active().size >= ROLL_BYTES_MIN) == Some(true) {
-            self.segments.roll_if_possible(&partition, start).await.map_err(read_failed)?;
+            self.storage.segments.roll_if_possible(&partition, start).await.map_err(read_failed)?;
         }
         self.begin_at(&partition, start).await.map_err(store_failed)?;
-        self.partitions.with_log(&partition, |log, _| log.ends().log_start)
+        self.common.partitions.with_log(&partition, |log, _| log.ends().log_start)
     }
 }

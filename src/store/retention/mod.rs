@@ -28,27 +28,18 @@ pub(crate) mod tiered;
 mod untimed_segments;
 mod without_space;
 
-use crate::checkpoints::states::{Invalidated, StateCheckpoints};
-use crate::cleaner_queue::CleanerQueue;
+use crate::checkpoints::states::Invalidated;
 use crate::commit::Committer;
 use crate::common::Common;
-use crate::counters::Counters;
-use crate::disk_reserve::Reserve;
 use crate::failing_partitions::FailingPartitions;
+use crate::files::PartitionPath;
 use crate::files::guard::WriteGuard;
-use crate::files::{PartitionFiles, PartitionPath};
-use crate::flush_queue::FlushScheduler;
-use crate::indexes::Indexes;
-use crate::lifecycle::Lifecycle;
-use crate::partition::map::Partitions;
 use crate::partition::{Log, Partition, Phase, Segment};
 use crate::recovery::Loader;
-use crate::removals::Removals;
 use crate::retention::delete_records::ROLL_BYTES_MIN;
 use crate::retention::untimed_segments::{FileTimes, UntimedSegments, has_no_times};
-use crate::segment_locks::SegmentLocks;
-use crate::segments::SegmentWriter;
-use crate::types::{DoubtHook, EndOffsets, PartitionSpec, Role, StoreError, StoreOptions};
+use crate::storage::Storage;
+use crate::types::{DoubtHook, EndOffsets, PartitionSpec, Role, StoreError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::Offset;
 use coreline_formats::log::batch;
@@ -56,7 +47,7 @@ use coreline_formats::log::index::{TIME_ENTRY_LEN, TimeEntry};
 use coreline_formats::log::journal::Entry;
 use coreline_formats::log::retention::{LogFacts, Plan, Policy, SegmentFacts, plan};
 use coreline_formats::log::segment::FileKind;
-use coreline_io::{IoError, IoErrorKind, IoResult, Monotonic, Runtime, TaskGroup};
+use coreline_io::{IoError, IoErrorKind, IoResult, Monotonic, TaskGroup};
 use coreline_jobs::Kind;
 use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
@@ -71,20 +62,8 @@ const URGENT_FOR: Duration = Duration::from_secs(30);
 
 /// Deletes the old segments of a shard, and moves log start offsets.
 pub(crate) struct Retention {
-    rt: Runtime,
-    options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle>,
-    partitions: Rc<Partitions>,
-    counters: Rc<Counters>,
-    reserve: Rc<Reserve>,
-    cleaner_queue: Rc<CleanerQueue>,
-    states: Rc<StateCheckpoints>,
-    files: Rc<PartitionFiles>,
-    flush_queue: Rc<FlushScheduler>,
-    locks: Rc<SegmentLocks>,
-    indexes: Rc<Indexes>,
-    removals: Rc<Removals>,
-    segments: Rc<SegmentWriter>,
+    common: Rc<Common>,
+    storage: Rc<Storage>,
     commits: Rc<Committer>,
     loader: Rc<Loader>,
     untimed: UntimedSegments,
@@ -99,36 +78,15 @@ pub(crate) struct Retention {
 }
 
 impl Retention {
-    #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
     pub(crate) fn new(
-        common: &Common,
-        reserve: &Rc<Reserve>,
-        cleaner_queue: &Rc<CleanerQueue>,
-        states: &Rc<StateCheckpoints>,
-        files: &Rc<PartitionFiles>,
-        flush_queue: &Rc<FlushScheduler>,
-        locks: &Rc<SegmentLocks>,
-        indexes: &Rc<Indexes>,
-        removals: &Rc<Removals>,
-        segments: &Rc<SegmentWriter>,
+        common: &Rc<Common>,
+        storage: &Rc<Storage>,
         commits: &Rc<Committer>,
         loader: &Rc<Loader>,
     ) -> Rc<Self> {
         Rc::new(Self {
-            rt: common.rt.clone(),
-            options: Rc::clone(&common.options),
-            lifecycle: Rc::clone(&common.lifecycle),
-            partitions: Rc::clone(&common.partitions),
-            counters: Rc::clone(&common.counters),
-            reserve: Rc::clone(reserve),
-            cleaner_queue: Rc::clone(cleaner_queue),
-            states: Rc::clone(states),
-            files: Rc::clone(files),
-            flush_queue: Rc::clone(flush_queue),
-            locks: Rc::clone(locks),
-            indexes: Rc::clone(indexes),
-            removals: Rc::clone(removals),
-            segments: Rc::clone(segments),
+            common: Rc::clone(common),
+            storage: Rc::clone(storage),
             commits: Rc::clone(commits),
             loader: Rc::clone(loader),
             untimed: UntimedSegments::default(),
@@ -147,72 +105,75 @@ impl Retention {
 
     /// Notes that the retention of a partition has changed.
     pub(crate) fn limits_changed(&self) {
-        self.has_new_limits_until.set(self.rt.now().plus(self.options.retention_check_interval));
+        self.has_new_limits_until.set(self.common.rt.now().plus(self.common.options.retention_check_interval));
     }
 
     /// Applies changed limits without delay. A follower with a full disk is out of sync, and waits for the deletions of its leader,
     /// which may have space.
     pub(crate) fn replica_is_missing(&self) {
-        if self.rt.now() < self.has_new_limits_until.get() {
+        if self.common.rt.now() < self.has_new_limits_until.get() {
             self.hurry();
         }
     }
 
     /// Makes the next passes without waiting for the check interval.
     fn hurry(&self) {
-        self.urgent_until.set(self.rt.now().plus(URGENT_FOR));
+        self.urgent_until.set(self.common.rt.now().plus(URGENT_FOR));
     }
 
     /// Runs the retention task of this shard until the store has stopped.
     pub(crate) async fn run(self: Rc<Self>) {
-        let interval = self.options.retention_check_interval;
-        let began = self.rt.now();
+        let interval = self.common.options.retention_check_interval;
+        let began = self.common.rt.now();
         let mut segments_at = began.plus(interval.min(FIRST_PASS_AFTER));
         let mut producers_checked = began;
         loop {
             let producers_at = producers_checked.plus(self.producer_check_interval.get());
-            self.rt.sleep(segments_at.min(producers_at).since(self.rt.now()).min(INTERVAL_WITHOUT_SPACE)).await;
-            if !self.lifecycle.is_running() {
+            self.common
+                .rt
+                .sleep(segments_at.min(producers_at).since(self.common.rt.now()).min(INTERVAL_WITHOUT_SPACE))
+                .await;
+            if !self.common.lifecycle.is_running() {
                 return;
             }
-            let is_urgent = self.rt.now() < self.urgent_until.get() || self.lifecycle.needs_space();
-            if is_urgent || self.rt.now() >= segments_at {
+            let is_urgent = self.common.rt.now() < self.urgent_until.get() || self.common.lifecycle.needs_space();
+            if is_urgent || self.common.rt.now() >= segments_at {
                 self.retain_all().await;
-                segments_at = self.rt.now().plus(interval);
+                segments_at = self.common.rt.now().plus(interval);
             }
-            if self.rt.now() >= producers_at {
+            if self.common.rt.now() >= producers_at {
                 self.expire_producers().await;
-                self.partitions.forget_moved(self.rt.now());
-                producers_checked = self.rt.now();
+                self.common.partitions.forget_moved(self.common.rt.now());
+                producers_checked = self.common.rt.now();
             }
         }
     }
 
     /// Makes one pass over all partitions.
     pub(crate) async fn retain_all(self: &Rc<Self>) {
-        for id in self.partitions.ids() {
-            if !self.lifecycle.is_running() {
+        for id in self.common.partitions.ids() {
+            if !self.common.lifecycle.is_running() {
                 return;
             }
-            let Some(partition) = self.partitions.get_active(id) else { continue };
+            let Some(partition) = self.common.partitions.get_active(id) else { continue };
             if let Err(error) = self.retain(&partition).await {
                 tracing::warn!(partition = %partition.dir_name(), %error, "failed to apply retention; will retry at the next retention check");
                 self.failing.failed(&partition, error);
             }
-            if self.partitions.len() > self.options.pack_above_partitions {
+            if self.common.partitions.len() > self.common.options.pack_above_partitions {
                 partition.pack();
             }
-            self.rt.yield_if_due().await;
+            self.common.rt.yield_if_due().await;
         }
         self.failing.end_pass();
-        self.untimed.forget_all_but(|id| self.partitions.get(id).is_some());
+        self.untimed.forget_all_but(|id| self.common.partitions.get(id).is_some());
     }
 
     /// Deletes the segments of one partition that are due.
     async fn retain(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<(), StoreError> {
         if !partition.is_ready() {
             let idle = partition.with_phase(|phase| matches!(phase, Phase::Unloaded));
-            if !idle || self.rt.wall_ms() < partition.retention_due_ms.get() {
+            if !idle || self.common.rt.wall_ms() < partition.retention_due_ms.get() {
                 return Ok(());
             }
             // If somebody sets another time while the files are read, for new settings, for example, that one counts.
@@ -222,7 +183,7 @@ impl Retention {
                 return Ok(());
             }
             partition.retention_due_ms.set(due_ms);
-            if self.rt.wall_ms() < due_ms {
+            if self.common.rt.wall_ms() < due_ms {
                 return Ok(());
             }
             if let Err(error) = self.loader.load(partition).await {
@@ -237,7 +198,7 @@ impl Retention {
         let is_in_doubt = || self.is_in_doubt.get().is_some_and(|hook| hook(partition.id));
         loop {
             let spec = partition.spec.borrow().clone();
-            let now_ms = self.rt.wall_ms();
+            let now_ms = self.common.rt.wall_ms();
             let decide =
                 |log: &mut Log| plan_for(now_ms, &spec, policy(&spec), facts(log, &file_times.segments(log, now_ms)));
             let Some(plan) = partition.with(decide) else { return Ok(()) };
@@ -265,14 +226,15 @@ impl Retention {
                     }
                 }
                 Plan::Read { base } => {
-                    let read = self.indexes.largest_timestamp(partition, base).await;
+                    let read = self.storage.indexes.largest_timestamp(partition, base).await;
                     if read.map_err(|e| StoreError::Corrupt(e.message))?.is_none() {
                         return Ok(());
                     }
                 }
                 Plan::Delete { start, segments, roll } => {
                     if roll {
-                        self.segments
+                        self.storage
+                            .segments
                             .roll_if_possible(partition, start)
                             .await
                             .map_err(io("close the active segment"))?;
@@ -296,7 +258,7 @@ impl Retention {
         let (this, partition) = (Rc::clone(self), Rc::clone(partition));
         // A caller may give up. If this ended halfway, the segments would stay locked, or the disk's reserve would be lost.
         let moving = async move { this.move_start(&partition, start).await };
-        self.rt.spawn(TaskGroup::Replication, "advance a log start", moving).await
+        self.common.rt.spawn(TaskGroup::Replication, "advance a log start", moving).await
     }
 
     async fn move_start(self: &Rc<Self>, partition: &Rc<Partition>, start: i64) -> Result<(), StoreError> {
@@ -308,7 +270,7 @@ impl Retention {
             let entry = Entry::LogStart { partition: partition.id, start: Offset(start) };
             self.commits.journal_entry(entry).await.map_err(StoreError::Refused)?;
         }
-        if self.cleaner_queue.is_cleaning(partition.id) && !self.lifecycle.needs_space() {
+        if self.storage.cleaner_queue.is_cleaning(partition.id) && !self.common.lifecycle.needs_space() {
             // Without these segments, the compaction would start over: with frequent deletions, it would never end. The
             // cleaner deletes them when it is done.
             return Ok(());
@@ -319,20 +281,20 @@ impl Retention {
     /// Deletes the segments before the log start offset. The future must not be dropped.
     pub(crate) async fn delete_dead_segments(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<(), StoreError> {
         // If the segments are stuck, they are deleted at the next check. Other partitions may have some to delete now.
-        if !self.locks.lock_unless_stuck(partition).await.unwrap_or(false) {
+        if !self.storage.locks.lock_unless_stuck(partition).await.unwrap_or(false) {
             return Ok(());
         }
         let guard = match partition.with(|log| log.has_dead_segments()) {
             Some(true) => {
-                let guard = self.files.invalidate_to_free_space(partition).await;
-                Some(guard.inspect_err(|_| self.locks.unlock(partition)).map_err(StoreError::Refused)?)
+                let guard = self.storage.files.invalidate_to_free_space(partition).await;
+                Some(guard.inspect_err(|_| self.storage.locks.unlock(partition)).map_err(StoreError::Refused)?)
             }
             _ => None,
         };
-        if let Err(error) = self.removals.sweep(partition).await {
+        if let Err(error) = self.storage.removals.sweep(partition).await {
             tracing::warn!(partition = %partition.dir_name(), %error, "failed to delete expired segments; will retry at the next retention check");
             self.failing.failed(partition, error);
-            self.locks.unlock(partition);
+            self.storage.locks.unlock(partition);
             return Ok(());
         }
         let delay = partition.spec.borrow().config.file_delete_delay_ms;
@@ -342,14 +304,14 @@ impl Retention {
             None => Vec::new(),
         };
         self.remove_old_snapshots(partition).await;
-        self.removals.schedule(renamed, Duration::from_millis(u64::try_from(delay).unwrap_or(0)));
+        self.storage.removals.schedule(renamed, Duration::from_millis(u64::try_from(delay).unwrap_or(0)));
         let discarded = if self.must_discard(partition) { self.discard(partition).await } else { Ok(()) };
-        self.locks.unlock(partition);
+        self.storage.locks.unlock(partition);
         discarded
     }
 
     fn count_deleted(&self, dead: &[(i64, u64)]) {
-        self.counters.count(|stats| {
+        self.common.counters.count(|stats| {
             stats.retention_segments += dead.len() as u64;
             stats.retention_bytes += dead.iter().map(|(_, size)| size).sum::<u64>();
         });
@@ -361,16 +323,17 @@ impl Retention {
         guard: &WriteGuard<'_, Invalidated>,
         partition: &Partition,
     ) -> Vec<PartitionPath> {
-        let dead = partition.with(|log| log.take_dead_segments(self.partitions.next_generation())).unwrap_or_default();
+        let dead =
+            partition.with(|log| log.take_dead_segments(self.common.partitions.next_generation())).unwrap_or_default();
         self.count_deleted(&dead);
         if !dead.is_empty() && partition.spec.borrow().config.compacted {
             // The dirty share of what is left may be large enough now.
-            self.cleaner_queue.mark(partition.id);
+            self.storage.cleaner_queue.mark(partition.id);
         }
         let mut renamed = Vec::new();
         for (base, _) in dead {
             for kind in FileKind::SEGMENT {
-                renamed.extend(guard.rename_deleted(&self.files.segment_path(partition, base, kind)).await);
+                renamed.extend(guard.rename_deleted(&self.storage.files.segment_path(partition, base, kind)).await);
             }
         }
         renamed
@@ -379,18 +342,18 @@ impl Retention {
     /// Removes producer snapshots from before the log's first segment. The newest snapshot always stays.
     async fn remove_old_snapshots(&self, partition: &Rc<Partition>) {
         let old = partition.with(|log| log.snapshots.remove_before(log.segments[0].base));
-        let guard = self.files.side_files(partition);
+        let guard = self.storage.files.side_files(partition);
         for offset in old.unwrap_or_default() {
             // A snapshot that cannot be removed does no harm.
-            let _ = guard.remove(&self.files.segment_path(partition, offset, FileKind::Snapshot)).await;
+            let _ = guard.remove(&self.storage.files.segment_path(partition, offset, FileKind::Snapshot)).await;
         }
     }
 
     /// Returns the largest timestamp of a sealed segment: the last entry of its time index, which is not checked.
     /// Negative if there is none.
     async fn last_timestamp(&self, partition: &Partition, base: i64) -> IoResult<i64> {
-        let path = self.files.segment_path(partition, base, FileKind::TimeIndex);
-        let file = match self.files.open(&path).await {
+        let path = self.storage.files.segment_path(partition, base, FileKind::TimeIndex);
+        let file = match self.storage.files.open(&path).await {
             Ok(file) => file,
             Err(error) if error.kind == IoErrorKind::NotFound => return Ok(-1),
             Err(error) => return Err(error),
@@ -403,7 +366,7 @@ impl Retention {
 
     /// Returns the largest timestamp of a segment's first batch, negative if it has none.
     async fn first_timestamp_of(&self, partition: &Partition, base: i64) -> IoResult<i64> {
-        let file = self.files.open_segment(partition, base).await?;
+        let file = self.storage.files.open_segment(partition, base).await?;
         let bytes = file.read_at(0, batch::HEADER_LEN).await?;
         Ok(batch::parse_header(&bytes).map_or(-1, |header| header.max_timestamp))
     }

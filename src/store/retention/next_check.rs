@@ -20,19 +20,19 @@ impl Retention {
         };
         let due_ms = |newest_ms: i64| newest_ms.saturating_add(config.retention_ms).saturating_add(1);
         if config.retention_bytes != 0
-            && let Some(first_ms) = self.states.known_first_timestamp(partition.id)
+            && let Some(first_ms) = self.storage.states.known_first_timestamp(partition.id)
         {
             let may_expire = deletes && config.retention_ms >= 0;
             return Ok(if may_expire { due_ms(first_ms) } else { i64::MAX });
         }
-        let dir = self.files.dir(partition);
-        let entries = match self.files.list(&dir).await {
+        let dir = self.storage.files.dir(partition);
+        let entries = match self.storage.files.list(&dir).await {
             Ok(entries) => entries,
             Err(error) if error.kind == IoErrorKind::NotFound => return Ok(i64::MAX),
             Err(error) => return Err(io("list the partition")(error)),
         };
         let left = entries.iter().filter(|e| e.name.ends_with(DELETED_FILE_SUFFIX)).map(|e| dir.join(&e.name));
-        self.removals.schedule(left.collect(), Duration::ZERO);
+        self.storage.removals.schedule(left.collect(), Duration::ZERO);
         let mut logs = BTreeMap::new();
         for entry in &entries {
             if let Some((base, FileKind::Log)) = parse_file_name(&entry.name) {
@@ -40,7 +40,12 @@ impl Retention {
             }
         }
         if let Some(second) = logs.keys().nth(1)
-            && self.files.read_log_start(&dir, &DirContents::default()).await?.is_some_and(|start| *second <= start)
+            && self
+                .storage
+                .files
+                .read_log_start(&dir, &DirContents::default())
+                .await?
+                .is_some_and(|start| *second <= start)
         {
             // The node stopped before it deleted these segments.
             return Ok(i64::MIN);
@@ -61,7 +66,7 @@ impl Retention {
             last => Ok(last),
         };
         let newest_ms = match timestamp.map_err(io("read the age of a segment"))? {
-            none if none < 0 => self.files.file_time(partition, *first).await?.unwrap_or(i64::MAX),
+            none if none < 0 => self.storage.files.file_time(partition, *first).await?.unwrap_or(i64::MAX),
             timestamp => timestamp,
         };
         Ok(due_ms(newest_ms))

@@ -18,19 +18,20 @@ const AT_A_TIME: usize = 500;
 impl Retention {
     /// Removes expired producers and transaction verifications from all loaded partitions.
     pub(super) async fn expire_producers(&self) {
-        let expiration_ms = self.options.producer_id_expiration_ms;
+        let expiration_ms = self.common.options.producer_id_expiration_ms;
         let mut left = 0;
-        for id in self.partitions.ids() {
-            let first = ExpiryStep { most: AT_A_TIME, ..ExpiryStep::all(self.rt.wall_ms(), expiration_ms) };
+        for id in self.common.partitions.ids() {
+            let first = ExpiryStep { most: AT_A_TIME, ..ExpiryStep::all(self.common.rt.wall_ms(), expiration_ms) };
             self.in_steps(id, first, |log, step| log.producers.expire_some(step)).await;
             self.in_steps(id, first, |log, step| log.producers.expire_verifications(step)).await;
             left += self
+                .common
                 .partitions
                 .get(id)
                 .and_then(|partition| partition.with(|log| log.producers.states().len()))
                 .unwrap_or(0);
         }
-        self.counters.producers.set(left);
+        self.common.counters.producers.set(left);
     }
 
     /// Runs `expire` until all producers of a partition are checked, and lets other tasks run in between. Stops early
@@ -44,8 +45,9 @@ impl Retention {
         let mut from = Some(first.from);
         while let Some(next) = from {
             let step = ExpiryStep { from: next, ..first };
-            from = self.partitions.get(id).and_then(|partition| partition.with(|log| expire(log, step)).flatten());
-            self.rt.yield_if_due().await;
+            from =
+                self.common.partitions.get(id).and_then(|partition| partition.with(|log| expire(log, step)).flatten());
+            self.common.rt.yield_if_due().await;
         }
     }
 }

@@ -22,7 +22,7 @@ impl Retention {
         self.close_overdue(&partition, policy);
         let due = self.due_start(&partition, policy).await?;
         check_leads(&partition, epoch)?;
-        self.partitions.with_log(&partition, |log, _| {
+        self.common.partitions.with_log(&partition, |log, _| {
             let ends = log.ends();
             LocalFacts {
                 start: ends.log_start.0,
@@ -41,7 +41,7 @@ impl Retention {
     async fn due_start(self: &Rc<Self>, partition: &Rc<Partition>, policy: Policy) -> Result<Option<i64>, ReadError> {
         let mut times = FileTimes::default();
         loop {
-            let (now_ms, spec) = (self.rt.wall_ms(), partition.spec.borrow().clone());
+            let (now_ms, spec) = (self.common.rt.wall_ms(), partition.spec.borrow().clone());
             let decide = |log: &mut Log| plan_for(now_ms, &spec, policy, facts(log, &times.segments(log, now_ms)));
             let is_read = match partition.with(decide) {
                 Some(Plan::Delete { start, .. }) => return Ok(Some(start)),
@@ -50,7 +50,7 @@ impl Retention {
                 Some(Plan::Read { base }) if has_no_times(partition, base) => {
                     self.read_file_time(partition, base, &mut times).await.map_err(store_failed)?
                 }
-                Some(Plan::Read { base }) => self.indexes.largest_timestamp(partition, base).await?.is_some(),
+                Some(Plan::Read { base }) => self.storage.indexes.largest_timestamp(partition, base).await?.is_some(),
             };
             if !is_read {
                 return Ok(None);
@@ -68,7 +68,7 @@ impl Retention {
         let partition = self.loader.loaded(id).await?;
         check_leads(&partition, epoch)?;
         if partition.with(|log| log.end() == start && log.segments.active().size > 0) == Some(true) {
-            self.segments.roll_if_possible(&partition, start).await.map_err(read_failed)?;
+            self.storage.segments.roll_if_possible(&partition, start).await.map_err(read_failed)?;
             check_leads(&partition, epoch)?;
         }
         self.begin_at(&partition, start).await.map_err(store_failed)

@@ -57,7 +57,7 @@ impl Retention {
             let segment = log.segments.iter().position(|s| s.base == base);
             segment.map(|segment| log.end_of_segment(segment))
         });
-        let (Some(end), Some(time)) = (end.flatten(), self.files.file_time(partition, base).await?) else {
+        let (Some(end), Some(time)) = (end.flatten(), self.storage.files.file_time(partition, base).await?) else {
             return Ok(false);
         };
         times.0.insert(base, (end, time));
@@ -67,7 +67,7 @@ impl Retention {
     /// Marks the active segment to be rolled before the next batch if it has no timestamps and is older than
     /// `segment.ms`. An append cannot detect this: it compares the timestamps of records.
     pub(super) fn close_untimed(&self, partition: &Partition) {
-        let (config, now) = (partition.spec.borrow().config.clone(), self.rt.now());
+        let (config, now) = (partition.spec.borrow().config.clone(), self.common.rt.now());
         let mut known = self.untimed.0.borrow_mut();
         partition.with(|log| {
             let active = log.segments.active();

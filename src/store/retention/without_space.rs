@@ -23,7 +23,7 @@ impl Retention {
         }
         partition.with(|log| {
             let active = log.segments.active();
-            let age_ms = active.first_timestamp.map_or(0, |first_ms| self.rt.wall_ms().saturating_sub(first_ms));
+            let age_ms = active.first_timestamp.map_or(0, |first_ms| self.common.rt.wall_ms().saturating_sub(first_ms));
             let is_overdue = (0..age_ms).contains(&retention_ms)
                 || u64::try_from(retention_bytes).is_ok_and(|limit| limit < active.size);
             is_overdue && active.size >= ROLL_BYTES_MIN && log.segments.close_before(i64::MAX)
@@ -32,15 +32,15 @@ impl Retention {
 
     /// This includes a log that is held: a truncation may wait for the space that only its dead segments can give to the journal.
     pub(super) fn must_discard(&self, partition: &Partition) -> bool {
-        self.lifecycle.needs_space()
-            && self.lifecycle.is_open()
+        self.common.lifecycle.needs_space()
+            && self.common.lifecycle.is_open()
             && !partition.leaving.get()
             && partition.with(|log| log.has_dead_unsealed()) == Some(true)
     }
 
     /// The caller holds the segments lock.
     pub(super) async fn discard(self: &Rc<Self>, partition: &Rc<Partition>) -> Result<(), StoreError> {
-        let guard = self.files.invalidate_to_free_space(partition).await.map_err(StoreError::Refused)?;
+        let guard = self.storage.files.invalidate_to_free_space(partition).await.map_err(StoreError::Refused)?;
         if !self.must_discard(partition) {
             return Ok(());
         }
@@ -50,7 +50,7 @@ impl Retention {
             saved.map_err(io("save the producers of deleted segments"))?;
             partition.with(|log| log.snapshots.skip_pending(offset + 1));
         }
-        let dead = self.segments.discard_dead(partition);
+        let dead = self.storage.segments.discard_dead(partition);
         self.count_deleted(&dead);
         // An older snapshot may have a transaction open whose marker is deleted now.
         let outdated = partition.with(|log| log.snapshots.remove_all_before(log.segments[0].base)).unwrap_or_default();
@@ -58,19 +58,19 @@ impl Retention {
         let segments = dead.iter().flat_map(|(base, _)| FileKind::SEGMENT.map(|kind| (*base, kind))).collect();
         for files in [snapshots, segments] as [Vec<_>; 2] {
             for (base, kind) in files {
-                let path = self.files.segment_path(partition, base, kind);
+                let path = self.storage.files.segment_path(partition, base, kind);
                 let removed = guard.remove(&path).await;
-                self.files.forget(&path);
+                self.storage.files.forget(&path);
                 if let Some(error) = removed.err().filter(|error| error.kind != IoErrorKind::NotFound) {
-                    return Err(io("remove a deleted segment")(self.lifecycle.sync_failed(error)));
+                    return Err(io("remove a deleted segment")(self.common.lifecycle.sync_failed(error)));
                 }
             }
             // Beside a later segment, a load would take the unfinished one for a corrupt one.
-            let synced = self.files.sync_dir(&guard.dir()).await;
-            synced.map_err(|error| io("remove a deleted segment")(self.lifecycle.sync_failed(error)))?;
+            let synced = self.storage.files.sync_dir(&guard.dir()).await;
+            synced.map_err(|error| io("remove a deleted segment")(self.common.lifecycle.sync_failed(error)))?;
         }
         // That writes the log start, and releases the journal.
-        self.flush_queue.push(partition);
+        self.storage.flush_queue.push(partition);
         Ok(())
     }
 
@@ -83,28 +83,28 @@ impl Retention {
         offset: i64,
         snapshot: &[u8],
     ) -> IoResult<()> {
-        match self.segments.write_snapshot(partition, offset, snapshot).await {
+        match self.storage.segments.write_snapshot(partition, offset, snapshot).await {
             Err(error) if error.kind == IoErrorKind::StorageFull => {
-                self.lifecycle.space_ran_out("producer snapshot", &error);
+                self.common.lifecycle.space_ran_out("producer snapshot", &error);
             }
             written => return written,
         }
-        let _alone = self.reserve.use_alone().await;
-        self.reserve.spend_and_renew(&self.rt, &self.lifecycle).await;
-        match self.segments.write_snapshot(partition, offset, snapshot).await {
+        let _alone = self.storage.reserve.use_alone().await;
+        self.storage.reserve.spend_and_renew(&self.common.rt, &self.common.lifecycle).await;
+        match self.storage.segments.write_snapshot(partition, offset, snapshot).await {
             Err(error) if error.kind == IoErrorKind::StorageFull => {}
             written => return written,
         }
         let bases = partition.with(|log| Vec::from_iter(log.segments.iter().map(|segment| segment.base)));
         for base in bases.into_iter().flatten().filter(|base| *base < offset) {
             for kind in [FileKind::OffsetIndex, FileKind::TimeIndex] {
-                let path = self.files.segment_path(partition, base, kind);
+                let path = self.storage.files.segment_path(partition, base, kind);
                 // Most of these segments have no files yet.
                 let _ = guard.remove(&path).await;
-                self.files.forget(&path);
+                self.storage.files.forget(&path);
             }
         }
-        self.files.sync_dir(&guard.dir()).await.map_err(|error| self.lifecycle.sync_failed(error))?;
-        self.segments.write_snapshot(partition, offset, snapshot).await
+        self.storage.files.sync_dir(&guard.dir()).await.map_err(|error| self.common.lifecycle.sync_failed(error))?;
+        self.storage.segments.write_snapshot(partition, offset, snapshot).await
     }
 }

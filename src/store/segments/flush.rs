@@ -119,7 +119,9 @@ impl SegmentWriter {
 
     /// Returns false if a flush must write all batches, because the log is about to be truncated, moved or closed.
     fn takes_appends(&self, partition: &Partition) -> bool {
-        self.lifecycle.is_open() && !partition.leaving.get() && partition.with(|log| log.is_held()) == Some(false)
+        self.common.lifecycle.is_open()
+            && !partition.leaving.get()
+            && partition.with(|log| log.is_held()) == Some(false)
     }
 
     /// Writes a piece of a write up to `limit`. With `sync` it may be durable afterwards.
@@ -137,7 +139,7 @@ impl SegmentWriter {
         if piece.create {
             partition.with(|log| log.files.names_changed());
         }
-        let file = guard.open_for(&piece).await.map_err(|e| self.lifecycle.write_failed(e))?;
+        let file = guard.open_for(&piece).await.map_err(|e| self.common.lifecycle.write_failed(e))?;
         if piece.create {
             self.preallocate(partition, &file).await;
         }
@@ -149,7 +151,7 @@ impl SegmentWriter {
                     // With the partition's state, the next startup would come here again. Without it, the load looks at
                     // the segment, and only this partition is refused.
                     let _ = self.files.invalidate(partition).await;
-                    return Err(self.lifecycle.write_failed(error));
+                    return Err(self.common.lifecycle.write_failed(error));
                 }
             },
         };
@@ -174,18 +176,18 @@ impl SegmentWriter {
             Ok(()) => {}
             Err(WriteSyncError::Write(error)) => {
                 partition.with(|log| log.piece_refused(&piece));
-                return Err(self.lifecycle.write_failed(error));
+                return Err(self.common.lifecycle.write_failed(error));
             }
-            Err(WriteSyncError::Sync(error)) => return Err(self.lifecycle.sync_failed(error)),
+            Err(WriteSyncError::Sync(error)) => return Err(self.common.lifecycle.sync_failed(error)),
         }
-        self.lifecycle.disk_has_space();
-        self.counters.count(|s| s.segment_bytes += (total + padding) as u64);
+        self.common.lifecycle.disk_has_space();
+        self.common.counters.count(|s| s.segment_bytes += (total + padding) as u64);
         let interval = partition.spec.borrow().config.index_interval_bytes;
         let freed = partition.with(|log| log.piece_written(&piece, interval));
         if let Some(freed) = freed {
             self.journal.pending().flushed(freed.journaled);
             self.cache.keep_in_memory(partition, freed.runs);
-            self.lifecycle.progressed();
+            self.common.lifecycle.progressed();
         }
         if thread.is_some() {
             self.segments_synced(partition, piece.end);
@@ -224,10 +226,14 @@ impl SegmentWriter {
         let state = partition.with(|log| (log.flushed(), log.files.has_surplus()));
         let Some((Flushed { segment: base, end, is_synced }, has_surplus)) = state else { return Ok(()) };
         if !is_synced || has_surplus {
-            let file = self.files.open_segment(partition, base).await.map_err(|e| self.lifecycle.sync_failed(e))?;
-            file.sync_data().await.map_err(|e| self.lifecycle.sync_failed(e))?;
+            let file =
+                self.files.open_segment(partition, base).await.map_err(|e| self.common.lifecycle.sync_failed(e))?;
+            file.sync_data().await.map_err(|e| self.common.lifecycle.sync_failed(e))?;
             if partition.with(|log| log.files.has_new_names()) == Some(true) {
-                self.files.sync_dir(&self.files.dir(partition)).await.map_err(|e| self.lifecycle.sync_failed(e))?;
+                self.files
+                    .sync_dir(&self.files.dir(partition))
+                    .await
+                    .map_err(|e| self.common.lifecycle.sync_failed(e))?;
                 partition.with(|log| log.files.names_synced());
             }
             self.segments_synced(partition, end);
@@ -255,11 +261,11 @@ impl SegmentWriter {
         let file = match self.files.side_files(partition).open_unseen(base).await {
             // The flush before the truncation deals with a missing file.
             Err(error) if error.kind == IoErrorKind::NotFound => return Ok(()),
-            file => file.map_err(|e| self.lifecycle.write_failed(e))?,
+            file => file.map_err(|e| self.common.lifecycle.write_failed(e))?,
         };
         // The last process may have shortened it without a sync.
-        file.sync_data().await.map_err(|e| self.lifecycle.sync_failed(e))?;
-        let len = file.size().await.map_err(|e| self.lifecycle.write_failed(e))?;
+        file.sync_data().await.map_err(|e| self.common.lifecycle.sync_failed(e))?;
+        let len = file.size().await.map_err(|e| self.common.lifecycle.write_failed(e))?;
         partition.with(|log| log.file_ends_at(base, len));
         Ok(())
     }
@@ -271,15 +277,15 @@ impl SegmentWriter {
         match self.files.side_files(partition).open_with_surplus(base).await {
             Ok(file) => {
                 // The write may not have come that far, and a truncation would make the file longer.
-                let len = file.size().await.map_err(|e| self.lifecycle.write_failed(e))?;
+                let len = file.size().await.map_err(|e| self.common.lifecycle.write_failed(e))?;
                 if len > position {
-                    file.truncate(position).await.map_err(|e| self.lifecycle.write_failed(e))?;
+                    file.truncate(position).await.map_err(|e| self.common.lifecycle.write_failed(e))?;
                 }
-                file.sync_data().await.map_err(|e| self.lifecycle.sync_failed(e))?;
+                file.sync_data().await.map_err(|e| self.common.lifecycle.sync_failed(e))?;
                 partition.with(|log| log.file_ends_at(base, len.min(position)));
             }
             Err(error) if error.kind == IoErrorKind::NotFound => {}
-            Err(error) => return Err(self.lifecycle.write_failed(error)),
+            Err(error) => return Err(self.common.lifecycle.write_failed(error)),
         }
         // Only after the truncation: if that found no space either, the next write tries it again.
         partition.with(|log| log.files.truncated(base));
@@ -299,7 +305,7 @@ impl SegmentWriter {
             }
             Ok(())
         };
-        made.await.map_err(|e| self.lifecycle.directory_failed(e))?;
+        made.await.map_err(|e| self.common.lifecycle.directory_failed(e))?;
         partition.with(|log| log.files.names_synced());
         Ok(())
     }
@@ -312,7 +318,7 @@ impl SegmentWriter {
         if written.is_err() {
             partition.with(|log| log.files.epochs_outdated());
         }
-        written.map_err(|e| self.lifecycle.directory_failed(e))
+        written.map_err(|e| self.common.lifecycle.directory_failed(e))
     }
 
     async fn write_log_start(self: &Rc<Self>, partition: &Rc<Partition>) -> IoResult<()> {
@@ -333,7 +339,7 @@ impl SegmentWriter {
         if written.is_err() {
             partition.with(|log| log.files.start_outdated());
         }
-        written.map_err(|e| self.lifecycle.directory_failed(e))
+        written.map_err(|e| self.common.lifecycle.directory_failed(e))
     }
 
     /// Writes the pending producer snapshots whose batches are all synced, and removes those that are not needed any more.
@@ -358,7 +364,7 @@ impl SegmentWriter {
         let dir = self.files.dir(partition);
         let path = dir.join(file_name(offset, FileKind::Snapshot));
         let written = self.files.side_files(partition).write_atomic(&path, bytes).await;
-        written.map_err(|error| self.lifecycle.directory_failed(error))?;
+        written.map_err(|error| self.common.lifecycle.directory_failed(error))?;
         let old = partition.with(|log| {
             let high_watermark = log.ends().high_watermark.0;
             log.snapshots.written(offset, high_watermark)
@@ -402,8 +408,12 @@ impl SegmentWriter {
         bytes: &[u8],
     ) -> IoResult<()> {
         let path = self.files.segment_path(partition, base, kind);
-        let file =
-            self.files.side_files(partition).open(&path, true).await.map_err(|e| self.lifecycle.write_failed(e))?;
-        file.write_at(at, &[Bytes::copy_from_slice(bytes)]).await.map_err(|e| self.lifecycle.write_failed(e))
+        let file = self
+            .files
+            .side_files(partition)
+            .open(&path, true)
+            .await
+            .map_err(|e| self.common.lifecycle.write_failed(e))?;
+        file.write_at(at, &[Bytes::copy_from_slice(bytes)]).await.map_err(|e| self.common.lifecycle.write_failed(e))
     }
 }

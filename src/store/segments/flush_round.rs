@@ -32,7 +32,7 @@ impl SegmentWriter {
     /// Flushes partitions together, and returns the result of each. The caller must hold their segments locks.
     pub(crate) async fn flush_locked(self: &Rc<Self>, taken: &[Rc<Partition>]) -> Vec<Result<(), Rc<IoError>>> {
         let all_failed = |error: IoError| vec![Err(Rc::new(error)); taken.len()];
-        let shared = taken.len() >= self.options.shared_sync_partitions;
+        let shared = taken.len() >= self.common.options.shared_sync_partitions;
         // If the disk is full, each partition tries alone: that needs space for one file at a time, and one that finds
         // none does not hold up the others.
         if shared
@@ -72,7 +72,7 @@ impl SegmentWriter {
     /// Returns an error once the store has stopped. A round of many partitions must not delay the end of the process:
     /// the journal still has all their batches.
     fn check_running(&self) -> IoResult<()> {
-        match self.lifecycle.state() {
+        match self.common.lifecycle.state() {
             StoreState::Stopped => Err(IoError::new("flush", io::Error::other("the node is shutting down"))),
             _ => Ok(()),
         }
@@ -118,10 +118,10 @@ impl SegmentWriter {
             }
             // Before any batch: the old file may name an epoch that was removed since, and would claim those batches for it.
             let Some(path) = renamed else { return Ok(()) };
-            self.files.sync_file_system(&path).await.map_err(|e| self.lifecycle.sync_failed(e))
+            self.files.sync_file_system(&path).await.map_err(|e| self.common.lifecycle.sync_failed(e))
         }
         .await;
-        let result = result.map_err(|e| self.lifecycle.directory_failed(e));
+        let result = result.map_err(|e| self.common.lifecycle.directory_failed(e));
         for (partition, is_new, has_epochs) in written {
             partition.with(|log| match &result {
                 Ok(()) if is_new => log.files.names_synced(),
@@ -142,13 +142,14 @@ impl SegmentWriter {
         });
         let dirty: Vec<_> = dirty.collect();
         // The node's own writes are direct, so what is dirty in the page cache belongs to other programs.
-        if dirty.len() < self.options.shared_sync_partitions || self.rt.dirty_bytes() > dirty.len() as u64 * SYNC_BYTES
+        if dirty.len() < self.common.options.shared_sync_partitions
+            || self.common.rt.dirty_bytes() > dirty.len() as u64 * SYNC_BYTES
         {
             return Ok(());
         }
         let (partition, flushed) = dirty[0];
         let path = self.files.segment_path(partition, flushed.segment, FileKind::Log);
-        self.files.sync_file_system(&path).await.map_err(|e| self.lifecycle.sync_failed(e))?;
+        self.files.sync_file_system(&path).await.map_err(|e| self.common.lifecycle.sync_failed(e))?;
         for (partition, flushed) in dirty {
             partition.with(|log| log.files.names_synced());
             self.segments_synced(partition, flushed.end);

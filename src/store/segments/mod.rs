@@ -17,26 +17,17 @@ use crate::checkpoints::segment_lists::SegmentLists;
 use crate::checkpoints::states::StateCheckpoints;
 use crate::cleaner_queue::CleanerQueue;
 use crate::common::Common;
-use crate::counters::Counters;
 use crate::disk_reserve::Reserve;
 use crate::files::PartitionFiles;
 use crate::flush_queue::FlushScheduler;
 use crate::indexes::Indexes;
 use crate::journal::Journal;
-use crate::lifecycle::Lifecycle;
-use crate::partition::map::Partitions;
 use crate::segment_locks::SegmentLocks;
-use crate::types::StoreOptions;
-use coreline_io::Runtime;
 use std::rc::Rc;
 
 /// Writes the segments of loaded partitions, with their indexes, producer snapshots and small files.
 pub(crate) struct SegmentWriter {
-    rt: Runtime,
-    options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle>,
-    partitions: Rc<Partitions>,
-    counters: Rc<Counters>,
+    common: Rc<Common>,
     reserve: Rc<Reserve>,
     cleaner_queue: Rc<CleanerQueue>,
     cache: Rc<BatchCache>,
@@ -52,7 +43,7 @@ pub(crate) struct SegmentWriter {
 impl SegmentWriter {
     #[expect(clippy::too_many_arguments, reason = "one for each part that this one calls")]
     pub(crate) fn new(
-        common: &Common,
+        common: &Rc<Common>,
         reserve: &Rc<Reserve>,
         cleaner_queue: &Rc<CleanerQueue>,
         cache: &Rc<BatchCache>,
@@ -65,11 +56,7 @@ impl SegmentWriter {
         indexes: &Rc<Indexes>,
     ) -> Rc<Self> {
         Rc::new(Self {
-            rt: common.rt.clone(),
-            options: Rc::clone(&common.options),
-            lifecycle: Rc::clone(&common.lifecycle),
-            partitions: Rc::clone(&common.partitions),
-            counters: Rc::clone(&common.counters),
+            common: Rc::clone(common),
             reserve: Rc::clone(reserve),
             cleaner_queue: Rc::clone(cleaner_queue),
             cache: Rc::clone(cache),

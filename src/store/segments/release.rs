@@ -38,7 +38,7 @@ impl SegmentWriter {
         let mut ids = self.states.take_outdated().into_entries().peekable();
         while ids.peek().is_some() {
             let some = ids.by_ref().take(CHECKPOINTS_AT_A_TIME);
-            let partitions: Vec<_> = some.filter_map(|(id, ())| self.partitions.get_active(id)).collect();
+            let partitions: Vec<_> = some.filter_map(|(id, ())| self.common.partitions.get_active(id)).collect();
             let idle = |p: &&Rc<Partition>| {
                 let taken = p.with(|log| !log.is_held() && log.flushed_end() == log.end() && log.take_segments());
                 taken == Some(true)
@@ -48,10 +48,10 @@ impl SegmentWriter {
             // After an error, the next flush tries again.
             let _ = self.release_synced(&taken, true).await;
             taken.into_iter().for_each(|partition| self.locks.unlock(partition));
-            if !self.lifecycle.is_running() {
+            if !self.common.lifecycle.is_running() {
                 return;
             }
-            self.rt.sleep(CHECKPOINT_PAUSE).await;
+            self.common.rt.sleep(CHECKPOINT_PAUSE).await;
         }
         self.lists.write_if_due().await;
     }

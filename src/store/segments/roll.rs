@@ -25,7 +25,7 @@ impl SegmentWriter {
             this.locks.unlock(&partition);
             sealed.map(|()| rolled == Some(true))
         };
-        self.rt.spawn(TaskGroup::Replication, "roll a segment", rolling).await
+        self.common.rt.spawn(TaskGroup::Replication, "roll a segment", rolling).await
     }
 
     /// As [`Self::roll_at`], before all segments are deleted. The active one stays if the log has grown. If a full
@@ -34,7 +34,7 @@ impl SegmentWriter {
         match self.roll_at(partition, end).await {
             Err(error) if error.kind != IoErrorKind::StorageFull => Err(error),
             Err(error) => {
-                self.lifecycle.space_ran_out("segment", &error);
+                self.common.lifecycle.space_ran_out("segment", &error);
                 Ok(())
             }
             Ok(_) => Ok(()),
@@ -45,12 +45,12 @@ impl SegmentWriter {
     /// sizes. The caller holds the segments lock until their files are durably gone.
     pub(crate) fn discard_dead(&self, partition: &Rc<Partition>) -> Vec<(i64, u64)> {
         let discarded =
-            partition.with(|log| (log.discard_dead(self.partitions.next_generation()), log.segments[0].base));
+            partition.with(|log| (log.discard_dead(self.common.partitions.next_generation()), log.segments[0].base));
         let Some(((dead, freed), first)) = discarded else { return Vec::new() };
         self.journal.pending().flushed(freed.journaled);
         self.cache.keep_in_memory(partition, freed.runs);
         self.segments_synced(partition, first);
-        self.lifecycle.progressed();
+        self.common.lifecycle.progressed();
         dead
     }
 
@@ -132,22 +132,24 @@ impl SegmentWriter {
         });
         let Some((size, indexes, unsettled)) = state.flatten() else { return Ok(()) };
         let file = guard.open(&self.files.segment_path(partition, base, FileKind::Log), false).await;
-        let file = file.map_err(|e| self.lifecycle.write_failed(e))?;
-        file.sync_data().await.map_err(|e| self.lifecycle.sync_failed(e))?;
-        file.truncate(size).await.map_err(|e| self.lifecycle.write_failed(e))?;
-        file.sync_data().await.map_err(|e| self.lifecycle.sync_failed(e))?;
+        let file = file.map_err(|e| self.common.lifecycle.write_failed(e))?;
+        file.sync_data().await.map_err(|e| self.common.lifecycle.sync_failed(e))?;
+        file.truncate(size).await.map_err(|e| self.common.lifecycle.write_failed(e))?;
+        file.sync_data().await.map_err(|e| self.common.lifecycle.sync_failed(e))?;
         partition.with(|log| log.files.truncated(base));
         for (kind, written, rest, len) in indexes {
             let path = self.files.segment_path(partition, base, kind);
-            let file = guard.open(&path, true).await.map_err(|e| self.lifecycle.write_failed(e))?;
+            let file = guard.open(&path, true).await.map_err(|e| self.common.lifecycle.write_failed(e))?;
             if unsettled {
-                write_again(&self.rt, &*file, 0, written).await.map_err(|e| self.lifecycle.write_failed(e))?;
+                write_again(&self.common.rt, &*file, 0, written)
+                    .await
+                    .map_err(|e| self.common.lifecycle.write_failed(e))?;
             }
             if let Some((at, bytes)) = rest {
-                file.write_at(at, &[Bytes::from(bytes)]).await.map_err(|e| self.lifecycle.write_failed(e))?;
+                file.write_at(at, &[Bytes::from(bytes)]).await.map_err(|e| self.common.lifecycle.write_failed(e))?;
             }
-            file.truncate(len).await.map_err(|e| self.lifecycle.write_failed(e))?;
-            file.sync_data().await.map_err(|e| self.lifecycle.sync_failed(e))?;
+            file.truncate(len).await.map_err(|e| self.common.lifecycle.write_failed(e))?;
+            file.sync_data().await.map_err(|e| self.common.lifecycle.sync_failed(e))?;
         }
         let flushed_end = partition.with(|log| {
             let segment = log.segments.at_mut(base);
@@ -156,6 +158,6 @@ impl SegmentWriter {
         });
         let flushed_end = flushed_end.unwrap_or(0);
         self.indexes.write_txn_index(partition, base, flushed_end).await?;
-        self.files.sync_dir(&self.files.dir(partition)).await.map_err(|e| self.lifecycle.sync_failed(e))
+        self.files.sync_dir(&self.files.dir(partition)).await.map_err(|e| self.common.lifecycle.sync_failed(e))
     }
 }

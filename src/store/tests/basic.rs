@@ -576,7 +576,7 @@ fn a_partition_is_listed_once_however_often_it_is_flushed() {
         let store = loaded(&node, &fatals).await;
         let written = LogConfig { durability: Durability::Written, ..small_config() };
         store.reconfigure(id(0), Arc::new(written));
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
         for number in 0..5 {
             store.append(id(0), batch_of(&[number], 100), LOCAL).await.expect("acked");
             store.loader.flush_partition(&partition).await.expect("flushed");
@@ -659,8 +659,8 @@ fn a_request_that_outlives_the_log_of_a_partition_is_sent_to_its_leader() {
     let (world, node) = world(1);
     with_store(&world, &node, async |store| {
         // Not loaded, as while a follower begins its log again.
-        let partition = store.partitions.get(id(0)).expect("assigned");
-        let code = store.partitions.with_log(&partition, |_, _| ()).map_err(|error| error.code);
+        let partition = store.common.partitions.get(id(0)).expect("assigned");
+        let code = store.common.partitions.with_log(&partition, |_, _| ()).map_err(|error| error.code);
         assert_eq!(code, Err(ErrorCode::NotLeaderOrFollower));
     });
 }

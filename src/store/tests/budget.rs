@@ -32,7 +32,7 @@ fn longest_journal(recovery_max: Duration) -> u64 {
         for n in 0..900 {
             store.append(id(n as u32 % 2), batch_of(&[n], 100), LOCAL).await.expect("acked");
             node.runtime().sleep(Duration::from_millis(1)).await;
-            longest = longest.max(store.journal.remains().journal_bytes);
+            longest = longest.max(store.storage.journal.remains().journal_bytes);
         }
         for n in 0..2 {
             let found = read_all(&store, id(n), 0, 100_000).await;
@@ -58,8 +58,8 @@ fn the_estimate_counts_thousands_of_partitions_nearly_right() {
     let (world, node) = world(1);
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 5000, 1).await;
-        (0..1000).for_each(|n| store.partitions.get(id(n)).expect("assigned").has_checkpoint.set(true));
-        let remains = store.journal.remains();
+        (0..1000).for_each(|n| store.common.partitions.get(id(n)).expect("assigned").has_checkpoint.set(true));
+        let remains = store.storage.journal.remains();
         assert!(remains.unknown.abs_diff(4000) < 5 && remains.known + remains.unknown == 5000, "{remains:?}");
     });
 }
@@ -88,7 +88,7 @@ async fn append_behind_many(node: &SimNode, store: &Store, files_max: u64) -> u6
     let first = (1..=MANY).map(|n| store.append(id(n), batch_of(&[n.into()], 8), LOCAL));
     assert!(join_all(first).await.iter().all(Result::is_ok));
     let mut count = 0;
-    while store.journal.live_after(Some(id(0))).is_some() && journal_files(node) < files_max {
+    while store.storage.journal.live_after(Some(id(0))).is_some() && journal_files(node) < files_max {
         store.append(id(0), batch_of(&[count], 8), LOCAL).await.expect("acked");
         count += 1;
     }
@@ -136,7 +136,7 @@ fn the_journal_does_not_grow_while_flushes_stand_still() {
         node.disk_faults(|f| f.stuck(DiskOp::Write, ".log"));
         let a_minute = node.runtime().sleep(Duration::from_secs(60));
         select(pin!(append_behind_many(&node, &store, 4)), pin!(a_minute)).await;
-        assert_eq!((journal_files(&node), store.journal.needs_free_file()), (3, true));
+        assert_eq!((journal_files(&node), store.storage.journal.needs_free_file()), (3, true));
     });
 }
 

@@ -96,7 +96,7 @@ fn a_small_cache_keeps_its_limit_and_its_memory() {
     let (world, node) = world(4);
     world.block_on(async {
         let store = open_with(&node, CACHE_SMALL, &Arc::default()).await;
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
         let small = [1_500; 40];
         for size in small.into_iter().chain([50_000]).chain(small) {
             store.append(id(0), batch_of(&[0], size), LOCAL).await.expect("acked");
@@ -148,7 +148,7 @@ fn what_bypasses_the_journal_leaves_memory_when_it_is_committed() {
             append.await.expect("acked");
         }
         assert_eq!(store.stats().direct_writes, 1);
-        let resident = store.partitions.get_active(id(0)).expect("assigned").with(|log| log.resident_batches());
+        let resident = store.common.partitions.get_active(id(0)).expect("assigned").with(|log| log.resident_batches());
         assert_eq!((resident, store.stats().cache_bytes), (Some(0), 0));
         assert_eq!(read_all(&store, id(0), 0, 50_000).await, [(0, 0), (1, 1), (2, 2)]);
     });

@@ -502,14 +502,19 @@ fn what_cannot_be_cleaned_is_set_aside_and_the_rest_goes_on() {
                 store.append(id(n), of_one_key(i), LOCAL).await.expect("acked");
             }
         }
-        store.loader.flush_partition(&store.partitions.get_active(id(0)).expect("assigned")).await.expect("flushed");
+        store
+            .loader
+            .flush_partition(&store.common.partitions.get_active(id(0)).expect("assigned"))
+            .await
+            .expect("flushed");
         let first = format!("{}/topic0-0/00000000000000000000.log", SimNode::DATA_DIR);
         assert!(node.flip_bit(&first, 200..300), "the first segment is there");
         let is_set_aside = || store.stats().uncleanable_partitions == 1;
         until(&node, || is_set_aside() && store.log(id(1)).compacted_end().is_some_and(|end| end.0 > 20)).await;
         assert_eq!(store.uncleanable(10), [("topic0".into(), 0)], "it is named");
         assert_eq!(store.uncleanable(0), []);
-        let stuck = || Vec::from_iter(store.options.jobs.stuck().into_iter().map(|stuck| (stuck.kind, stuck.subject)));
+        let stuck =
+            || Vec::from_iter(store.common.options.jobs.stuck().into_iter().map(|stuck| (stuck.kind, stuck.subject)));
         assert_eq!(stuck(), [(coreline_jobs::Kind::Compaction, "topic0-0".to_owned())]);
         assert_eq!(store.log(id(0)).compacted_end(), Some(Offset(0)));
         let left = survivors(&store, 1, 0, 100_000).await.len();
@@ -732,7 +737,7 @@ fn a_compaction_of_a_deleted_partition_leaves_the_next_one_alone() {
             store.delete(id(0)).await.expect("deleted");
             let cleaned = format!("{}/topic0-0/00000000000000000000.log{}", SimNode::DATA_DIR, Swap::SUFFIX);
             node.put_file(&cleaned, b"of another core");
-            store.cleaner_queue.has_left(id(0)).await;
+            store.storage.cleaner_queue.has_left(id(0)).await;
             let left = node.file_contents(&cleaned);
             assert_eq!(left.as_deref(), Some(&b"of another core"[..]), "deleted after {after_ms} ms");
         });
@@ -812,7 +817,7 @@ fn a_compaction_that_has_begun_removes_nothing_that_new_settings_keep() {
         world.block_on(async {
             let store = in_a_compaction(&node, &fatals).await;
             store.reconfigure(id(0), std::sync::Arc::new(config));
-            store.cleaner_queue.has_left(id(0)).await;
+            store.storage.cleaner_queue.has_left(id(0)).await;
             assert_eq!(survivors(&store, 0, 0, 100_000).await.len(), 12);
         });
         assert!(fatals.borrow().is_empty());
@@ -843,7 +848,7 @@ fn a_lag_that_is_raised_during_an_assessment_applies() {
         store.reconfigure(id(0), std::sync::Arc::new(with_lag(3 * HOUR_MS)));
         // Only the next assessment completes the request, so the cleaning that follows this one is over by then.
         store.log(id(0)).compact_now().await.expect("requested");
-        until(&node, || store.cleaner_queue.request_of(id(0)).is_none()).await;
+        until(&node, || store.storage.cleaner_queue.request_of(id(0)).is_none()).await;
         assert_eq!(survivors(&store, 0, 0, 100_000).await.len(), 12);
     });
     assert!(fatals.borrow().is_empty());
@@ -866,7 +871,7 @@ fn settings_that_change_while_a_swap_is_written_apply() {
             store.reconfigure(id(0), std::sync::Arc::new(ten_batches_a_segment()));
             until_hit(&node).await;
             store.reconfigure(id(0), std::sync::Arc::new(config));
-            store.cleaner_queue.has_left(id(0)).await;
+            store.storage.cleaner_queue.has_left(id(0)).await;
             assert_eq!(survivors(&store, 0, 0, 100_000).await.len(), 12);
         });
         let is_left = |path: &String| path.contains(Swap::FILE) || path.ends_with(Swap::SUFFIX);

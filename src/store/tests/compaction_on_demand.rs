@@ -185,7 +185,7 @@ fn a_search_during_a_swap_leaves_no_old_index_behind() {
             f.slow(DiskOp::Meta, ".log.cleaned", Duration::from_secs(10));
         });
         store.log(id(0)).compact_now().await.expect("begun");
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
         until(&node, || partition.with(|log| log.is_renaming()) == Some(true)).await;
         for when in ["during", "after"] {
             let found = store

@@ -237,7 +237,7 @@ impl FullDisk {
                 Ok(appended) => self.acked.borrow_mut()[n as usize].push((appended.base_offset.0, number)),
                 Err(error) => {
                     assert_eq!(error.code, ErrorCode::KafkaStorageError, "{error}");
-                    let journal = &self.store.journal;
+                    let journal = &self.store.storage.journal;
                     self.refused_at
                         .set(self.refused_at.get().or(Some((journal.needs_free_file(), journal.held_bytes()))));
                 }
@@ -403,7 +403,7 @@ fn a_failed_sync_of_the_data_directory_ends_the_process() {
     world.block_on(async {
         let store = open(&node, &fatals, 0, 0).await;
         node.disk_faults(|f| f.fail_every(DiskOp::Sync, ""));
-        run_task(&node, async move { store.files.sync_names().await }).await;
+        run_task(&node, async move { store.storage.files.sync_names().await }).await;
     });
     assert_eq!(fatals.take(), [FatalReason::SegmentSync]);
 }
@@ -418,13 +418,13 @@ fn a_failed_shared_sync_of_metadata_files_ends_the_process() {
         let mut partitions = Vec::new();
         for n in 0..2 {
             store.append(id(n), batch_of(&[0], 10), LOCAL).await.expect("acked");
-            partitions.push(store.partitions.get_active(id(n)).expect("assigned"));
+            partitions.push(store.common.partitions.get_active(id(n)).expect("assigned"));
         }
         for partition in &partitions {
-            assert!(store.locks.lock(partition).await);
+            assert!(store.storage.locks.lock(partition).await);
         }
         node.disk_faults(|f| f.fail_next(DiskOp::Sync, "partition.metadata"));
-        run_task(&node, async move { store.segments.flush_locked(&partitions).await }).await;
+        run_task(&node, async move { store.storage.segments.flush_locked(&partitions).await }).await;
     });
     assert_eq!(fatals.take(), [FatalReason::Directory]);
 }
@@ -440,7 +440,7 @@ fn an_unreadable_segment_is_an_error_of_its_partition_only() {
             store.append(id(1), batch_of(&[100 + n], 4000), LOCAL).await.expect("acked");
         }
         // Then the first records are no longer in memory, and a read needs the disk.
-        until(&node, || store.journal.all_live().count() == 0).await;
+        until(&node, || store.storage.journal.all_live().count() == 0).await;
         node.disk_faults(|f| f.fail_every(DiskOp::Read, "topic0-0"));
         let error = store.log(id(0)).read_local(request(0, 1000)).await.expect_err("EIO");
         assert_eq!(error.code, ErrorCode::KafkaStorageError);
@@ -468,7 +468,7 @@ fn an_unreadable_block_ends_the_process_only_once() {
     for _ in 0..3 {
         world.block_on(async {
             let store = open(&node, &fatals, 2, 0).await;
-            let partition = store.partitions.get_active(id(0)).expect("assigned");
+            let partition = store.common.partitions.get_active(id(0)).expect("assigned");
             // Its flush ends the process, or the load before that refuses it.
             until(&node, || node.exited().is_some() || partition.load_error.is_some()).await;
         });
@@ -572,12 +572,12 @@ fn a_deletion_that_comes_after_the_newer_topic_has_its_files_finds_nothing_to_do
     world.block_on(async {
         let store = open(&node, &fatals, 1, 0).await;
         append(&store, &[0], 30_000).await.expect("acked");
-        let old = store.partitions.get_active(id(0)).expect("assigned");
+        let old = store.common.partitions.get_active(id(0)).expect("assigned");
         store.delete(id(0)).await.expect("deleted");
         store.assign(PartitionSpec { id: id(50), ..spec(0, 0, small_config()) });
         store.append(id(50), batch_of(&[1], 30_000), LOCAL).await.expect("acked");
-        let invalidated = store.states.invalidate_removed(old.id).await.expect("no error");
-        store.directories.remove_dir_of(&old, &invalidated).await.expect("no error");
+        let invalidated = store.storage.states.invalidate_removed(old.id).await.expect("no error");
+        store.storage.directories.remove_dir_of(&old, &invalidated).await.expect("no error");
         assert!(paths(&node).iter().any(|p| p.ends_with("topic0-0/00000000000000000000.log")), "{:?}", paths(&node));
     });
     assert!(fatals.borrow().is_empty());
@@ -597,7 +597,7 @@ fn deletions_at_the_same_time_share_their_syncs_and_are_durable() {
             store.append(id(n), batch_of(&[0], 14_000), LOCAL).await.expect("acked");
         }
         // A flush that is under way would sync, too.
-        until(&node, || store.journal.all_live().count() == 0).await;
+        until(&node, || store.storage.journal.all_live().count() == 0).await;
         assert!(of_topics(&node) >= count as usize, "{:?}", paths(&node));
         node.disk_faults(|f| f.slow(DiskOp::Sync, "", Duration::from_millis(5)));
         let before = node.disk_faults(|f| f.hits());

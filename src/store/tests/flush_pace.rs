@@ -43,7 +43,7 @@ async fn open_with_backlog(node: &SimNode, flush_pace_bytes: usize) -> (Store, R
     for n in [SYNCED, WRITTEN] {
         commit(&store, n).await;
     }
-    let partition = store.partitions.get_active(id(0)).expect("assigned");
+    let partition = store.common.partitions.get_active(id(0)).expect("assigned");
     // The first flush creates the segment.
     store.append(id(0), batch_of(&[0], 4_000), LOCAL).await.expect("acked");
     store.loader.flush_partition(&partition).await.expect("flushed");
@@ -81,7 +81,7 @@ fn flushes_write_little_between_two_syncs_of_the_journal() {
         world.block_on(async {
             let (store, partition) = open_with_backlog(&node, PACE as usize).await;
             commit(&store, SYNCED).await;
-            store.flush_queue.push(&partition);
+            store.storage.flush_queue.push(&partition);
             let (mut before, mut syncs) = (segment_bytes(&node), 0);
             while unflushed(&partition) > 0 {
                 for _ in 0..without_sync {
@@ -103,7 +103,7 @@ fn flushes_do_not_wait_for_syncs_that_never_come() {
     let (world, node) = world(3);
     world.block_on(async {
         let (store, partition) = open_with_backlog(&node, 16 << 10).await;
-        store.flush_queue.push(&partition);
+        store.storage.flush_queue.push(&partition);
         let mut commits = 0;
         while unflushed(&partition) > 0 {
             commit(&store, WRITTEN).await;
@@ -119,7 +119,7 @@ fn flushes_write_more_than_large_group_commits() {
     let (world, node) = world(4);
     world.block_on(async {
         let (store, partition) = open_with_backlog(&node, 8 << 10).await;
-        store.flush_queue.push(&partition);
+        store.storage.flush_queue.push(&partition);
         let mut commits = 0;
         while unflushed(&partition) > BACKLOG / 2 {
             let appends = (0..5).map(|n| store.append(id(0), batch_of(&[n], 4_000), LOCAL));
@@ -141,9 +141,9 @@ fn a_flush_ends_while_records_keep_coming() {
     world.block_on(async {
         let (store, partition) = open_with_backlog(&node, 16 << 20).await;
         node.disk_faults(|f| f.slow(DiskOp::Sync, "0.log", Duration::from_millis(20)));
-        store.flush_queue.push(&partition);
+        store.storage.flush_queue.push(&partition);
         let mut commits = 0;
-        while !store.flush_queue.is_idle() {
+        while !store.storage.flush_queue.is_idle() {
             store.append(id(0), batch_of(&[0], 8), LOCAL).await.expect("acked");
             commits += 1;
             assert!(commits < 100, "the flush goes on and on");
@@ -165,7 +165,7 @@ fn whoever_needs_the_partition_does_not_wait_for_the_pace() {
                 while others.append(id(SYNCED), batch_of(&[0], 8), LOCAL).await.is_ok() {}
             }));
             if under_way {
-                store.flush_queue.push(&partition);
+                store.storage.flush_queue.push(&partition);
                 until(&node, || unflushed(&partition) < BACKLOG).await;
                 assert!(unflushed(&partition) > BACKLOG / 2, "the flush holds the segments");
             }

@@ -210,7 +210,7 @@ fn an_epoch_without_records_does_not_come_back() {
             leader.assign(replica(Role::Leader, 3, small_config()));
             let follower = open_as(&two, &fatals, Role::Follower, 3).await;
             assert_eq!(follower.log(id(0)).committed_end().await, Ok((Offset(5), LeaderEpoch(1))));
-            let partition = follower.partitions.get_active(id(0)).expect("assigned");
+            let partition = follower.common.partitions.get_active(id(0)).expect("assigned");
             assert_eq!(partition.has_checkpoint.get(), is_known, "whether its directory was not looked at");
             catch_up(&leader, &follower, 3).await;
             follower.shutdown().await.expect("closes");
@@ -243,7 +243,7 @@ fn what_an_interrupted_flush_left_does_not_survive_a_truncation() {
                 append(number).await;
             }
             flush(&store, id(0)).await;
-            let partition = store.partitions.get_active(id(0)).expect("assigned");
+            let partition = store.common.partitions.get_active(id(0)).expect("assigned");
             assert_eq!(partition.with(|log| log.take_segments()), Some(true));
             for number in 2..6 {
                 append(number).await;
@@ -259,7 +259,7 @@ fn what_an_interrupted_flush_left_does_not_survive_a_truncation() {
             let store = open_as(&node, &fatals, Role::Follower, 2).await;
             assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(6), LeaderEpoch(1))));
             assert!(
-                store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get(),
+                store.common.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get(),
                 "its directory was not looked at"
             );
             let diverged = Diverged { epoch: LeaderEpoch(1), end: Offset(2) };
@@ -318,7 +318,7 @@ fn truncate_without_room(files: &[&str]) {
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Follower, 2).await;
         assert_eq!(store.log(id(0)).committed_end().await, Ok((Offset(6), LeaderEpoch(1))));
-        assert!(store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
+        assert!(store.common.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
         let diverged = Diverged { epoch: LeaderEpoch(1), end: Offset(4) };
         // The first attempt finds out where the file ends.
         let _ = store.log(id(0)).truncate_to(LeaderEpoch(2), diverged).await;
@@ -487,8 +487,8 @@ fn a_truncation_reaches_what_an_interrupted_flush_has_written() {
             take(&store, 1, (n, n as u64, 1)).await;
         }
         store.append(id(1), batch_of(&[0], 100), LOCAL).await.expect("acked");
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
-        store.segments.write_out(&partition, Limit::Committed, false).await.expect("written");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
+        store.storage.segments.write_out(&partition, Limit::Committed, false).await.expect("written");
     });
     restart(&node);
     world.block_on(async {
@@ -531,8 +531,9 @@ fn a_failed_flush_leaves_no_producers_behind() {
         let mut records = of_producer();
         batch::assign(&mut records, Offset(1), LeaderEpoch(1), None);
         take(records.to_vec()).await;
-        let alone = store.reserve.use_alone().await;
-        let failed = store.flusher.flush_round(vec![store.partitions.get_active(id(0)).expect("assigned")]).await;
+        let alone = store.storage.reserve.use_alone().await;
+        let failed =
+            store.flusher.flush_round(vec![store.common.partitions.get_active(id(0)).expect("assigned")]).await;
         assert_eq!(failed.len(), 1, "the room is for a deletion");
         drop(alone);
         let diverged = Diverged { epoch: LeaderEpoch(1), end: Offset(1) };
@@ -557,8 +558,12 @@ fn a_truncated_log_whose_records_are_all_deleted_is_not_damaged() {
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Leader, 1).await;
         append(&store, 0..10).await;
-        store.loader.flush_partition(&store.partitions.get_active(id(0)).expect("assigned")).await.expect("flushed");
-        store.lists.write().await;
+        store
+            .loader
+            .flush_partition(&store.common.partitions.get_active(id(0)).expect("assigned"))
+            .await
+            .expect("flushed");
+        store.storage.lists.write().await;
         store.assign(replica(Role::Follower, 2, small_config()));
         let diverged = Diverged { epoch: LeaderEpoch(1), end: Offset(4) };
         store.log(id(0)).truncate_to(LeaderEpoch(2), diverged).await.expect("truncated");

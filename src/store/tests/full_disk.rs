@@ -121,7 +121,7 @@ fn a_journal_file_that_cannot_grow_makes_way_for_a_free_one() {
             let store = open_idle(&node, &fatals).await;
             let append = |number| store.append(id(0), batch_of(&[number], 9_000), LOCAL);
             let mut next = 0;
-            while store.journal.last_lap().number() < 3 {
+            while store.storage.journal.last_lap().number() < 3 {
                 append(next).await.expect("acked");
                 next += 1;
             }
@@ -142,7 +142,7 @@ fn a_journal_file_that_cannot_grow_makes_way_for_a_free_one() {
                 node.disk_faults(|f| f.clear());
             }
             append(next + 1).await.expect("acked");
-            assert_eq!(store.journal.last_lap().number(), 4);
+            assert_eq!(store.storage.journal.last_lap().number(), 4);
             node.disk_faults(|f| f.clear());
             node.crash_by(if seed % 2 == 0 { CrashKind::Kill } else { CrashKind::PowerLoss });
             node.restart();
@@ -167,11 +167,12 @@ fn what_is_flushed_leaves_the_journal_although_there_is_no_room_for_a_snapshot()
         for number in 0..15 {
             store.append(id(0), batch(number), LOCAL).await.expect("acked");
         }
-        let held = store.journal.held_bytes();
+        let held = store.storage.journal.held_bytes();
         node.disk_faults(|f| f.no_room(DiskOp::Write, ".snapshot"));
-        let failed = store.flusher.flush_round(vec![store.partitions.get_active(id(0)).expect("assigned")]).await;
+        let failed =
+            store.flusher.flush_round(vec![store.common.partitions.get_active(id(0)).expect("assigned")]).await;
         assert_eq!(failed.len(), 1, "there is no room for the snapshot");
-        assert!(store.journal.held_bytes() < held / 2, "{} of {held}", store.journal.held_bytes());
+        assert!(store.storage.journal.held_bytes() < held / 2, "{} of {held}", store.storage.journal.held_bytes());
     });
     node.crash();
     node.disk_faults(|f| f.clear());
@@ -199,12 +200,12 @@ fn states_without_room_end_once_the_journal_needs_a_file() {
         flush(&store, id(0)).await;
         append(1).await.expect("acked");
         node.disk_faults(|f| f.no_room(DiskOp::Write, "journal/shard-0000"));
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
         store.loader.flush_partition(&partition).await.expect_err("there is no room for the state");
-        assert!(has_states() && store.journal.all_live().count() > 0);
+        assert!(has_states() && store.storage.journal.all_live().count() > 0);
         append(2).await.expect_err("there is no room in the journal");
         flush(&store, id(0)).await;
-        assert!(!has_states() && store.journal.all_live().count() == 0);
+        assert!(!has_states() && store.storage.journal.all_live().count() == 0);
         node.disk_faults(|f| f.clear());
         node.crash();
         node.restart();
@@ -265,7 +266,7 @@ fn a_full_disk_has_room_for_the_new_names_of_what_is_deleted() {
             flush(&store, id(n)).await;
         }
         node.disk_faults(|f| f.no_room(DiskOp::Meta, "/topic"));
-        let alone = store.reserve.use_alone().await;
+        let alone = store.storage.reserve.use_alone().await;
         let frees_space = async {
             until(&node, || node.disk_faults(|f| f.hits()) >= 2).await;
             node.disk_faults(|f| {

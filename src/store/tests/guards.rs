@@ -85,7 +85,7 @@ fn what_a_full_disk_left_is_cut_off_even_if_that_fails_at_first() {
         world.block_on(async {
             let store = open_cleaning(&node, &fatals, [spec(0, 0, config)]).await;
             store.append(id(0), block(0), LOCAL).await.expect("acked");
-            let partition = store.partitions.get_active(id(0)).expect("assigned");
+            let partition = store.common.partitions.get_active(id(0)).expect("assigned");
             store.loader.flush_partition(&partition).await.expect("flushed");
             node.disk_faults(|f| f.no_room_for_metadata(".log"));
             // Together they are enough for a write to the segment without the journal.
@@ -188,7 +188,7 @@ async fn three_flushed(node: &SimNode, fatals: &Fatals) -> (Store, Rc<Partition>
     for number in 0..3 {
         store.append(id(0), batch_of(&[number], 100), LOCAL).await.expect("acked");
     }
-    let partition = store.partitions.get_active(id(0)).expect("assigned");
+    let partition = store.common.partitions.get_active(id(0)).expect("assigned");
     store.loader.flush_partition(&partition).await.expect("flushed");
     (store, partition)
 }
@@ -228,7 +228,7 @@ fn what_was_flushed_before_a_cut_says_nothing_of_what_came_after() {
         for number in 3..5 {
             store.append(id(0), batch_of(&[number], 100), LOCAL).await.expect("acked");
         }
-        store.segments.write_out(&partition, Limit::Committed, false).await.expect("written");
+        store.storage.segments.write_out(&partition, Limit::Committed, false).await.expect("written");
     });
     restart(&node);
     assert!(writes_of_a_load(&world, &node, 3) > 0, "batches that no sync covers are taken for durable");
@@ -385,7 +385,7 @@ fn what_a_full_disk_left_does_not_get_a_later_epoch() {
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Alone, 1).await;
         store.append(id(0), block(0), LOCAL).await.expect("acked");
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
         store.loader.flush_partition(&partition).await.expect("flushed");
         node.disk_faults(|f| f.no_room_for_metadata(".log"));
         for epoch in [1, 2] {
@@ -413,7 +413,7 @@ fn a_rewind_waits_until_what_a_full_disk_left_is_removed() {
     world.block_on(async {
         let store = open_as(&node, &fatals, Role::Alone, 1).await;
         store.append(id(0), block(0), LOCAL).await.expect("acked");
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
         store.loader.flush_partition(&partition).await.expect("flushed");
         node.disk_faults(|f| f.no_room_for_metadata(".log"));
         let refused: Vec<_> = (10..18).map(|n| store.append(id(0), block(n), LOCAL)).collect();

@@ -187,7 +187,7 @@ pub(super) fn with_store<T>(world: &SimWorld, node: &SimNode, work: impl AsyncFn
 
 /// Flushes the records of a partition to its segments.
 pub(super) async fn flush(store: &Store, partition: PartitionId) {
-    let partition = store.partitions.get_active(partition).expect("assigned");
+    let partition = store.common.partitions.get_active(partition).expect("assigned");
     store.loader.flush_partition(&partition).await.expect("flushed");
 }
 
@@ -207,7 +207,7 @@ pub(super) async fn until_taken(node: &SimNode, store: &Store, partition: Partit
 
 /// Waits until no index of partition 0 is being rebuilt.
 pub(super) async fn until_rebuilt(node: &SimNode, store: &Store) {
-    let partition = store.partitions.get_active(id(0)).expect("assigned");
+    let partition = store.common.partitions.get_active(id(0)).expect("assigned");
     let is_rebuilding = || partition.with(|log| log.segments.iter().any(|segment| segment.is_rebuilding()));
     until(node, || is_rebuilding() == Some(false)).await;
 }

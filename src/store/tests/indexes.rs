@@ -129,7 +129,7 @@ fn a_transaction_index_that_cannot_be_read_or_is_damaged_is_made_again() {
             one_aborted(&store).await;
             store
                 .loader
-                .flush_partition(&store.partitions.get_active(id(0)).expect("assigned"))
+                .flush_partition(&store.common.partitions.get_active(id(0)).expect("assigned"))
                 .await
                 .expect("flushed");
             let (path, before) = files(&node, ".txnindex").pop().expect("of the first segment, which is complete");
@@ -199,8 +199,8 @@ fn nobody_waits_for_an_index_that_cannot_be_made() {
             let read = ReadRequest { isolation: Isolation::ReadCommitted, ..request(0, 50_000) };
             assert_eq!(store.log(id(0)).read_local(read).await.expect("readable").aborted.len(), 1);
             // The records are still in memory after that, and the indexes are not.
-            let partition = store.partitions.get_active(id(0)).expect("assigned");
-            store.files.forget_dir(&store.files.dir(&partition));
+            let partition = store.common.partitions.get_active(id(0)).expect("assigned");
+            store.storage.files.forget_dir(&store.storage.files.dir(&partition));
             let first = "00000000000000000000.";
             let indexes = files(&node, lost).into_iter().filter(|(path, _)| path.to_string_lossy().contains(first));
             indexes.for_each(|(path, _)| assert!(node.remove_path(path)));
@@ -210,7 +210,7 @@ fn nobody_waits_for_an_index_that_cannot_be_made() {
 
             // Nor does the index of another segment.
             let next = partition.with(|log| (log.segments[1].base, log.segments.generation())).expect("loaded");
-            store.indexes.suspect_index(&partition, next.0, next.1, "a test");
+            store.storage.indexes.suspect_index(&partition, next.0, next.1, "a test");
             let is_rebuilding = || partition.with(|log| log.segments[1].is_rebuilding()).expect("loaded");
             assert!(is_rebuilding());
             until(&node, || !is_rebuilding()).await;
@@ -239,7 +239,7 @@ fn the_largest_timestamp_is_found_as_soon_as_its_segment_is_readable_again() {
     world.block_on(async {
         let store = open(&node, &fatals, 1, 0).await;
         store.log(id(0)).load_local_offsets().await.expect("loads");
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
         let has_failed = || partition.with(|log| log.segments[0].failed_rebuilds() > 0).expect("loaded");
         node.disk_faults(|f| f.fail_every(DiskOp::Read, "topic0-0/00000000000000000000."));
         let error = store

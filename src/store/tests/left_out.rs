@@ -32,7 +32,7 @@ fn crashed() -> (SimWorld, SimNode) {
         for (number, n) in (0..BATCHES).flat_map(|number| [(number, 0), (number, 1)]) {
             store.append(id(n), batch_of(&[number], 2_000), LOCAL).await.expect("acked");
         }
-        assert!(store.journal.held_bytes() > 2 * BATCHES * 2_000);
+        assert!(store.storage.journal.held_bytes() > 2 * BATCHES * 2_000);
     });
     restart(&node);
     (world, node)
@@ -50,7 +50,7 @@ fn recovers(world: &SimWorld, node: &SimNode) {
             assert_eq!(read_all(&store, id(n), 0, 100_000).await, expected, "partition {n}");
             flush(&store, id(n)).await;
         }
-        assert_eq!(store.journal.all_live().next(), None, "the journal's files are free again");
+        assert_eq!(store.storage.journal.all_live().next(), None, "the journal's files are free again");
     });
 }
 

@@ -48,8 +48,8 @@ fn what_a_mark_knows_is_not_read_again() {
             for number in BATCHES..BATCHES + 2 {
                 store.append(id(0), batch_of(&[number], size), LOCAL).await.expect("acked");
             }
-            let partition = store.partitions.get_active(id(0)).expect("assigned");
-            store.segments.write_out(&partition, Limit::Committed, true).await.expect("written");
+            let partition = store.common.partitions.get_active(id(0)).expect("assigned");
+            store.storage.segments.write_out(&partition, Limit::Committed, true).await.expect("written");
         });
         die(&node);
         let mut bytes = node.file_contents(segment()).expect("a segment");
@@ -91,8 +91,8 @@ fn a_mark_of_what_was_cut_is_not_believed() {
         for number in [9, 4] {
             store.append(id(0), batch_of(&[number], 100), LOCAL).await.expect("acked");
         }
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
-        store.segments.write_out(&partition, Limit::Committed, true).await.expect("written");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
+        store.storage.segments.write_out(&partition, Limit::Committed, true).await.expect("written");
     });
     die(&node);
     with_store(&world, &node, async |store| {

@@ -424,7 +424,7 @@ fn moved_beside_a_swap(after: Option<Duration>) -> (Duration, bool) {
         if let Err(error) = handed {
             let StoreError::Io { source, .. } = &error else { panic!("{waited:?}: {error}") };
             assert_eq!(source.kind, IoErrorKind::StorageFull, "{waited:?}: {error}");
-            let partition = store.partitions.get_active(id(0)).expect("it has stayed");
+            let partition = store.common.partitions.get_active(id(0)).expect("it has stayed");
             until(&node, || partition.with(|log| log.is_swapping()) == Some(false)).await;
             let again = store.hand_over(store.withdraw(id(0)).expect("it is here")).await;
             again.expect("there is room");

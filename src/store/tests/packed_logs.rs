@@ -16,11 +16,11 @@ async fn open_packing_above(node: &SimNode, pack_above_partitions: usize) -> Sto
 }
 
 fn packed_bytes(store: &Store) -> Option<usize> {
-    store.partitions.get_active(id(0)).expect("assigned").packed_bytes()
+    store.common.partitions.get_active(id(0)).expect("assigned").packed_bytes()
 }
 
 fn described(store: &Store) -> String {
-    store.partitions.get_active(id(0)).expect("assigned").with(|log| format!("{log:?}")).expect("loaded")
+    store.common.partitions.get_active(id(0)).expect("assigned").with(|log| format!("{log:?}")).expect("loaded")
 }
 
 /// Appends the record `number` of an idempotent producer, and returns its offset.

@@ -136,7 +136,10 @@ fn a_search_by_time_reads_the_index_of_an_earlier_segment_once() {
             async || store.log(id(0)).list_local_offset(OffsetQuery::Timestamp(i64::MAX), None, Offset(0)).await;
         assert_eq!(search().await, Ok(None));
         // Others need the room in the cache.
-        store.files.forget_dir(&store.files.dir(&store.partitions.get_active(id(0)).expect("assigned")));
+        store
+            .storage
+            .files
+            .forget_dir(&store.storage.files.dir(&store.common.partitions.get_active(id(0)).expect("assigned")));
         node.disk_faults(|f| f.slow(DiskOp::Read, "index", Duration::from_millis(1)));
         assert_eq!(search().await, Ok(None));
         assert_eq!(node.disk_faults(|f| f.hits()), 0, "an index was read again");

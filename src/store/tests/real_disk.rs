@@ -200,9 +200,9 @@ fn a_removal_leaves_a_hard_link_whole() {
                 let (deleted, link) = (path.join("topic0-0/old.log.deleted"), path.join("copy"));
                 std::fs::write(&deleted, vec![1; 64 << 10]).expect("written");
                 std::fs::hard_link(&deleted, &link).expect("linked");
-                let partition = store.partitions.get_active(id(0)).expect("assigned");
-                let file = store.files.dir(&partition).join("old.log.deleted");
-                store.files.remove_deleted(&file).await.expect("removed");
+                let partition = store.common.partitions.get_active(id(0)).expect("assigned");
+                let file = store.storage.files.dir(&partition).join("old.log.deleted");
+                store.storage.files.remove_deleted(&file).await.expect("removed");
                 assert!(!deleted.exists());
                 assert_eq!(std::fs::metadata(&link).expect("the link").len(), 64 << 10, "{backend:?}");
                 store.shutdown().await.expect("closes");

@@ -84,13 +84,13 @@ fn a_replica_stays_while_it_is_truncated_or_corrupt() {
         append(&store, 0..5).await;
         let (truncated, handed) = join(store.log(id(0)).truncate(Offset(2)), hand_over(&store)).await;
         assert!(truncated.is_ok() && matches!(handed, Err(StoreError::Unsettled(_))), "{handed:?}");
-        store.damage.found_damage(id(0));
+        store.storage.damage.found_damage(id(0));
         assert!(matches!(hand_over(&store).await, Err(StoreError::Unsettled(_))));
-        store.damage.forget(id(0));
+        store.storage.damage.forget(id(0));
         hand_over(&store).await.expect("is handed over");
         // Compaction would remove tombstones that a replica lacks.
         store.set_all_in_sync(id(0), false);
         assert!(store.log(id(0)).take_back());
-        assert!(!store.partitions.get(id(0)).expect("it is back").spec.borrow().all_in_sync);
+        assert!(!store.common.partitions.get(id(0)).expect("it is back").spec.borrow().all_in_sync);
     });
 }

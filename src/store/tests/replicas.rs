@@ -654,7 +654,7 @@ fn a_flush_does_not_wait_for_files_that_are_being_set_aside() {
         let store = open_as(&node, &fatals, Role::Follower, 2).await;
         store.log(id(0)).committed_end().await.expect_err("damaged");
         store.log(id(0)).give_up_damaged(true);
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
         let mut setting_aside = pin!(store.set_damaged_aside(id(0), |_, _| false));
         while !partition.with_phase(|phase| matches!(phase, Phase::Loading(_))) {
             assert_eq!(setting_aside.as_mut().now_or_never(), None);

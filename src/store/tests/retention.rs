@@ -113,7 +113,7 @@ fn the_age_of_a_log_that_is_not_loaded_is_known() {
     node.put_file(&left, b"left by a deletion");
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 1, 1).await;
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
         assert!(!partition.is_ready());
         let retention_ms = node.runtime().wall_ms() - NOW + 1_000_000_000;
         store.reconfigure(id(0), Arc::new(LogConfig { retention_ms, ..small_config() }));
@@ -203,7 +203,7 @@ fn a_deleted_segment_that_a_power_loss_brings_back_is_before_the_start() {
         for sequence in 0..3 {
             store.append(id(0), batch(sequence), LOCAL).await.expect("acked");
         }
-        let partition = store.partitions.get(id(0)).expect("a partition");
+        let partition = store.common.partitions.get(id(0)).expect("a partition");
         store.loader.flush_partition(&partition).await.expect("written");
         let old = node.file_contents(at(0)).expect("the first segment");
         store.reconfigure(id(0), Arc::new(LogConfig { retention_ms: 0, ..small_config() }));
@@ -405,7 +405,8 @@ fn retention_loads_a_log_again_that_could_not_be_loaded() {
             store.retention.retain_all().await;
             store.log(id(0)).load_local_offsets().await.expect_err("it cannot be loaded");
             node.runtime().sleep(coreline_jobs::PATIENCE).await;
-            let stuck = || Vec::from_iter(store.options.jobs.stuck().into_iter().map(|job| (job.kind, job.subject)));
+            let stuck =
+                || Vec::from_iter(store.common.options.jobs.stuck().into_iter().map(|job| (job.kind, job.subject)));
             assert_eq!(stuck(), [(coreline_jobs::Kind::Retention, "topic0-0".to_owned())], "full: {is_full}");
             node.disk_faults(|f| f.clear());
             store.retention.retain_all().await;
@@ -483,7 +484,7 @@ fn a_batch_that_is_refused_does_not_open_what_is_closed() {
         let fatals = Fatals::default();
         let store = open(node, &fatals, 1, 0).await;
         store.append(id(0), batch_of(&[1], 1000), LOCAL).await.expect("acked");
-        let partition = store.partitions.get_active(id(0)).expect("it is here");
+        let partition = store.common.partitions.get_active(id(0)).expect("it is here");
         node.disk_faults(|f| f.slow(DiskOp::Sync, ".index", Duration::from_millis(500)));
         let refused = async {
             until(node, || partition.with(|log| log.segments.len()) != Some(1)).await;
@@ -492,7 +493,7 @@ fn a_batch_that_is_refused_does_not_open_what_is_closed() {
             assert_eq!(partition.with(|log| !log.segments[0].is_sealed()), Some(true), "it is being completed");
             node.disk_faults(|f| f.clear());
         };
-        let (rolled, ()) = futures_util::join!(store.segments.roll_at(&partition, 1), refused);
+        let (rolled, ()) = futures_util::join!(store.storage.segments.roll_at(&partition, 1), refused);
         assert!(rolled.expect("is closed"));
         store.append(id(0), batch_of(&[3], 1000), LOCAL).await.expect("acked");
         store.loader.flush_partition(&partition).await.expect("is flushed");
@@ -556,7 +557,7 @@ fn a_pass_frees_an_active_segment_whose_records_are_all_deleted() {
         let fatals = Fatals::default();
         let store = filled(node, &fatals, 30, LogConfig { segment_bytes: 8 << 20, ..small_config() }).await;
         flush(&store, id(0)).await;
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
         store.retention.begin_at(&partition, 30).await.expect("journaled");
         assert_eq!(files(node, ".log"), [0]);
         store.retention.retain_all().await;
@@ -606,12 +607,12 @@ fn deleted_files_go_without_their_delay_for_a_while_after_the_disk_was_full() {
         let config = LogConfig { deletes: true, file_delete_delay_ms: 3_600_000, ..small_config() };
         let store = filled(node, &Fatals::default(), 11, config).await;
         flush(&store, id(0)).await;
-        store.lifecycle.space_ran_out("segment", &crate::lifecycle::storage_full());
-        store.lifecycle.disk_has_space();
+        store.common.lifecycle.space_ran_out("segment", &crate::lifecycle::storage_full());
+        store.common.lifecycle.disk_has_space();
         for start in [2, 4] {
             store.log(id(0)).delete_local_records(Offset(start)).await.expect("deleted");
             node.runtime().sleep(Duration::from_secs(20)).await;
-            assert!(!store.lifecycle.needs_space());
+            assert!(!store.common.lifecycle.needs_space());
             assert_eq!((files(node, ".log")[0], files(node, ".log.deleted")), (start, vec![]));
         }
     });
@@ -622,7 +623,7 @@ fn segments_roll_no_faster_than_they_are_sealed_and_retention_gets_its_turn() {
     in_world(92, async |_, node| {
         let config = LogConfig { segment_bytes: 100, retention_bytes: 0, deletes: true, ..small_config() };
         let store = filled(node, &Fatals::default(), 0, config).await;
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
         let unsealed = || partition.with(|log| log.segments.iter().filter(|segment| !segment.is_sealed()).count());
         node.disk_faults(|f| f.slow(DiskOp::Sync, "topic0-0", Duration::from_millis(20)));
         let is_done = std::cell::Cell::new(false);
@@ -657,9 +658,9 @@ fn retention_that_pauses_for_a_leader_in_doubt_is_a_stuck_job() {
         store.pause_retention_in_doubt(std::rc::Rc::new(move |_| asked.get()));
         store.retention.retain_all().await;
         node.runtime().sleep(coreline_jobs::PATIENCE).await;
-        assert_eq!((start(&store), store.options.jobs.stuck().len()), (0, 1));
+        assert_eq!((start(&store), store.common.options.jobs.stuck().len()), (0, 1));
         is_in_doubt.set(false);
         node.runtime().sleep(Duration::from_secs(10)).await;
-        assert_eq!((start(&store), store.options.jobs.stuck().len()), (6, 0));
+        assert_eq!((start(&store), store.common.options.jobs.stuck().len()), (6, 0));
     });
 }

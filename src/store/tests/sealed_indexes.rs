@@ -217,8 +217,8 @@ fn an_index_is_whole_although_the_topic_allows_only_smaller_batches_now() {
         let store = open(&node, &fatals, 0, 0).await;
         store.assign(spec(0, 0, config(64 << 10)));
         store.log(id(0)).load_local_offsets().await.expect("loads");
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
-        store.indexes.sealed_index(&partition, 0, FileKind::OffsetIndex).await.expect("readable");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
+        store.storage.indexes.sealed_index(&partition, 0, FileKind::OffsetIndex).await.expect("readable");
         let is_whole = partition.with(|log| log.segments.at(0).is_some_and(|segment| segment.offsets_are_checked()));
         assert_eq!(is_whole, Some(true));
     });
@@ -264,8 +264,8 @@ fn an_index_of_records_at_time_zero_is_whole() {
             // A segment holds one of these batches.
             store.append(id(0), one_record(0, None, &[7; 50_000]), LOCAL).await.expect("acked");
         }
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
-        let index = store.indexes.sealed_index(&partition, 0, FileKind::TimeIndex).await.expect("readable");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
+        let index = store.storage.indexes.sealed_index(&partition, 0, FileKind::TimeIndex).await.expect("readable");
         assert_eq!(index.len(), 12, "its only entry");
         let found =
             store.log(id(0)).list_local_offset(OffsetQuery::MaxTimestamp, None, Offset(0)).await.expect("an answer");

@@ -74,11 +74,11 @@ fn a_cleaner_that_waits_for_memory_delays_no_shutdown() {
     let (world, node) = world(2);
     world.block_on(async {
         let store = open_dirty(&node, 1, 1).await.remove(0);
-        let _all = store.options.shared_cleaner.request(6000, 6000);
+        let _all = store.common.options.shared_cleaner.request(6000, 6000);
         store.log(id(0)).compact_now().await.expect("requested");
-        until(&node, || store.cleaner_queue.is_cleaning(id(0))).await;
+        until(&node, || store.storage.cleaner_queue.is_cleaning(id(0))).await;
         store.shutdown().await.expect("closes");
-        store.cleaner_queue.has_left(id(0)).await;
+        store.storage.cleaner_queue.has_left(id(0)).await;
         assert_eq!(store.stats().compaction_read_bytes, 0);
     });
 }

@@ -93,7 +93,7 @@ fn many_leader_epochs_do_not_end_the_state() {
     with_store(&world, &node, async |store| {
         assert_eq!(numbers(&store, 0).await, (0..count).collect::<Vec<_>>());
         assert!(
-            store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get(),
+            store.common.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get(),
             "its directory was not looked at"
         );
     });
@@ -108,7 +108,7 @@ fn a_round_of_flushes_writes_changed_epochs_files() {
             for n in 0..3 {
                 store.append(id(n), batch_of(&[number], 100), LOCAL).await.expect("acked");
             }
-            let all = (0..3).map(|n| store.partitions.get_active(id(n)).expect("assigned")).collect();
+            let all = (0..3).map(|n| store.common.partitions.get_active(id(n)).expect("assigned")).collect();
             assert!(store.flusher.flush_round(all).await.is_empty(), "all are flushed");
         });
         die(&node, CrashKind::PowerLoss);
@@ -136,7 +136,7 @@ fn a_round_of_flushes_makes_the_epochs_files_durable_before_it_writes_batches() 
             appended(0).await.shutdown().await.expect("closes");
             let (store, rt) = (appended(1).await, node.runtime());
             node.disk_faults(|f| f.stuck(DiskOp::Sync, ".log"));
-            let all: Vec<_> = (0..3).map(|n| store.partitions.get_active(id(n)).expect("assigned")).collect();
+            let all: Vec<_> = (0..3).map(|n| store.common.partitions.get_active(id(n)).expect("assigned")).collect();
             select(pin!(store.flusher.flush_round(all.clone())), pin!(rt.sleep(Duration::from_secs(1)))).await;
             assert!(all.iter().all(|partition| partition.with(|log| log.flushed_end()) == Some(2)), "they are written");
         });
@@ -155,7 +155,7 @@ fn a_partition_without_room_does_not_hold_up_its_round() {
     let (world, node) = world(35);
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 5, 0).await;
-        let all = || (0..5).map(|n| store.partitions.get_active(id(n)).expect("assigned")).collect();
+        let all = || (0..5).map(|n| store.common.partitions.get_active(id(n)).expect("assigned")).collect();
         for (epoch, number) in (0..2).zip(0..) {
             for n in 0..5 {
                 store.assign(spec(n, epoch, small_config()));
@@ -188,7 +188,7 @@ fn what_was_touched_since_is_looked_at() {
             let expected: Vec<u64> = with_store(&world, &node, async |store| {
                 append(&store, (0..5).map(|n| batch_of(&[n], 4_000))).await;
                 flush(&store, id(0)).await;
-                assert!(store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
+                assert!(store.common.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
                 match case {
                     0 => append(&store, [batch_of(&[5], 30_000)].into_iter()).await,
                     1 => {
@@ -233,7 +233,7 @@ fn what_producers_sent_is_known() {
         // Neither batch is committed when the flush begins.
         let later = [batch(3), batch(4)].map(|b| store.append(id(0), b, LOCAL));
         flush(&store, id(0)).await;
-        assert!(store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
+        assert!(store.common.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
         for append in later {
             append.await.expect("acked");
         }
@@ -257,10 +257,10 @@ fn what_was_not_committed_is_no_part_of_the_state() {
     let batch = |n: u64| with_producer(&[n], 100, Some((7, 0, n as i32)));
     with_store(&world, &node, async |store| {
         append(&store, (0..3).map(batch)).await;
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
         partition.with(|log| log.hold());
         let lost = store.append(id(0), batch(3), LOCAL);
-        store.segments.write_out(&partition, Limit::Committed, true).await.expect("flushed");
+        store.storage.segments.write_out(&partition, Limit::Committed, true).await.expect("flushed");
         assert!(partition.has_checkpoint.get());
         drop(lost);
     });
@@ -296,10 +296,18 @@ fn the_file_is_written_anew() {
     }
     with_store(&world, &node, async |store| {
         assert_eq!(numbers(&store, 0).await, (0..rounds).collect::<Vec<_>>());
-        assert!([0, 1].into_iter().all(|n| store.partitions.get_active(id(n)).expect("assigned").has_checkpoint.get()));
+        assert!(
+            [0, 1].into_iter().all(|n| store
+                .common
+                .partitions
+                .get_active(id(n))
+                .expect("assigned")
+                .has_checkpoint
+                .get())
+        );
         store.log(id(1)).load_local_offsets().await.expect("loads");
         assert!(
-            store.partitions.get_active(id(1)).expect("assigned").has_checkpoint.get(),
+            store.common.partitions.get_active(id(1)).expect("assigned").has_checkpoint.get(),
             "its directory was not looked at"
         );
         store.shutdown().await.expect("closes");
@@ -313,19 +321,19 @@ fn what_is_idle_is_noted() {
     let (world, node) = world(36);
     let noted = async |store: &Store| {
         node.runtime().sleep(Duration::from_secs(61)).await;
-        store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get()
+        store.common.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get()
     };
     with_store(&world, &node, async |store| {
         append(&store, [batch_of(&[0], 30_000)].into_iter()).await;
-        assert!(!store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
+        assert!(!store.common.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
         assert!(noted(&store).await, "written straight to its segment");
         append(&store, [batch_of(&[1], 30_000)].into_iter()).await;
-        assert!(!store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
+        assert!(!store.common.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
     });
     die(&node, CrashKind::Kill);
     with_store(&world, &node, async |store| {
         assert_eq!(numbers(&store, 0).await, [0, 1]);
-        assert!(!store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
+        assert!(!store.common.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
         store.append(id(1), batch_of(&[0], 100), LOCAL).await.expect("acked");
         assert!(noted(&store).await, "looked at by a load");
     });
@@ -344,7 +352,7 @@ fn what_has_left_is_not_known() {
     });
     die(&node, CrashKind::PowerLoss);
     with_store(&world, &node, async |store| {
-        assert!(!store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
+        assert!(!store.common.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
         assert_eq!(numbers(&store, 0).await, [0, 1, 2], "its files are still there");
     });
 }
@@ -365,7 +373,7 @@ fn what_another_shard_has_had_is_not_known() {
         world.block_on(async {
             let options = dying_options(0, &Fatals::default());
             let store = LogStore::open(node.runtime(), options).await.expect("the store opens");
-            let frames = store.states.frames();
+            let frames = store.storage.states.frames();
             if is_full {
                 node.disk_faults(|f| f.no_room(DiskOp::Write, STATES));
             }
@@ -376,7 +384,7 @@ fn what_another_shard_has_had_is_not_known() {
             append(&other, [batch_of(&[2], 100)].into_iter()).await;
             other.shutdown().await.expect("closes");
             let is_removed = || !paths(&node).iter().any(|path| path.ends_with(STATES));
-            until(&node, || if is_full { is_removed() } else { store.states.frames() > frames }).await;
+            until(&node, || if is_full { is_removed() } else { store.storage.states.frames() > frames }).await;
         });
         node.disk_faults(|f| f.clear());
         die(&node, CrashKind::Kill);
@@ -399,12 +407,12 @@ fn a_state_ends_before_another_shard_may_write() {
     world.block_on(async {
         let store = open().await;
         store.assign(spec(1, 0, small_config()));
-        assert!(store.states.contains(id(0)) && !store.contents.holds(id(0)));
+        assert!(store.storage.states.contains(id(0)) && !store.contents.holds(id(0)));
         let others = store.assignments_complete();
         store.disown(others).await.expect("journaled");
     });
     die(&node, CrashKind::Kill);
-    world.block_on(async { assert!(!open().await.states.contains(id(0))) });
+    world.block_on(async { assert!(!open().await.storage.states.contains(id(0))) });
 }
 
 /// The first frame of the file may be there although a full disk has refused it. To see it fail, let
@@ -415,7 +423,7 @@ fn a_state_that_was_refused_ends_with_its_partition() {
     with_store(&world, &node, async |store| {
         append(&store, (0..3).map(|n| batch_of(&[n], 100))).await;
         node.disk_faults(|f| f.no_room_for_metadata(checkpoints::states::file::STATES_FILE));
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
         store.loader.flush_partition(&partition).await.expect_err("there is no room for the state");
         node.disk_faults(|f| f.clear());
         store.delete(id(0)).await.expect("deleted");
@@ -437,7 +445,7 @@ fn what_follows_a_torn_frame_is_found() {
     let sequence = with_store(&world, &node, async |store| {
         append(&store, (0..2).map(|n| batch_of(&[n], 100))).await;
         flush(&store, id(0)).await;
-        store.states.frames()
+        store.storage.states.frames()
     });
     die(&node, CrashKind::Kill);
     let (path, _) = node
@@ -460,7 +468,7 @@ fn what_follows_a_torn_frame_is_found() {
     });
     die(&node, CrashKind::PowerLoss);
     with_store(&world, &node, async |store| {
-        let known = store.states.recovered_ends().get(&id(0)).copied();
+        let known = store.storage.states.recovered_ends().get(&id(0)).copied();
         assert_eq!(known, Some(4), "the journal may have let go of all before it");
         assert_eq!(numbers(&store, 0).await, [0, 1, 2, 3]);
     });
@@ -549,7 +557,7 @@ fn where_the_log_begins_is_known() {
             flush(&store, id(0)).await;
             store.log(id(0)).delete_local_records(Offset(2)).await.expect("deleted");
             flush(&store, id(0)).await;
-            assert!(store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
+            assert!(store.common.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
             assert_eq!(wrap_journal(&world, &store, id(1)).await, WRAPS);
         });
         die(&node, how);
@@ -558,7 +566,7 @@ fn where_the_log_begins_is_known() {
             let ends = store.log(id(0)).load_local_offsets().await.expect("loads");
             assert_eq!((ends.log_start, ends.log_end), (Offset(2), Offset(4)));
             assert!(
-                store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get(),
+                store.common.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get(),
                 "its directory was not looked at"
             );
         });
@@ -574,12 +582,12 @@ fn a_flush_of_what_is_not_durable_ends_the_state() {
         append(&store, [batch_of(&[0], 100)].into_iter()).await;
         flush(&store, id(0)).await;
         append(&store, [batch_of(&[1], 100)].into_iter()).await;
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
         assert!(partition.has_checkpoint.get());
         node.disk_faults(|f| f.slow(DiskOp::Write, ".log", Duration::from_secs(1)));
         let (flushing, flushed) = (store.clone(), partition.clone());
         drop(node.runtime().spawn(TaskGroup::Flush, "flush", async move {
-            flushing.segments.write_out(&flushed, Limit::Committed, false).await.expect("written");
+            flushing.storage.segments.write_out(&flushed, Limit::Committed, false).await.expect("written");
         }));
         until_hit(&node).await;
         store.reconfigure(id(0), Arc::new(LogConfig { durability: Durability::Written, ..small_config() }));
@@ -601,7 +609,7 @@ fn a_segment_that_was_begun_and_not_noted_is_not_forgotten() {
     with_store(&world, &node, async |store| {
         append(&store, (0..2).map(|n| batch_of(&[n], 4_000))).await;
         flush(&store, id(0)).await;
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
         assert_eq!(partition.with(|log| log.take_segments()), Some(true));
         append(&store, (2..30).map(|n| batch_of(&[n], 4_000))).await;
         partition.with(|log| log.free_segments());
@@ -645,7 +653,7 @@ fn a_cut_takes_snapshots_that_are_not_known() {
     with_store(&world, &node, async |store| {
         store.log(id(0)).load_local_offsets().await.expect("loads");
         assert!(
-            store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get(),
+            store.common.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get(),
             "its directory was not looked at"
         );
         store.log(id(0)).truncate(Offset(2)).await.expect("cut");
@@ -763,7 +771,7 @@ fn a_half_deleted_segment_is_not_taken_for_the_rest_of_a_log() {
     node.put_file(segment(0), &old);
     with_store(&world, &node, async |store| {
         store.log(id(0)).load_local_offsets().await.expect("loads");
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
         assert!(partition.with(|log| log.segments[0].base > 0) == Some(true), "the directory was not looked at");
         store.reconfigure(id(0), Arc::new(LogConfig { retention_ms: 0, ..small_config() }));
         node.set_clock_offset_ms(1_000_000);
@@ -793,7 +801,8 @@ fn a_closed_store_deletes_no_segments_any_more() {
     with_store(&world, &node, async |store| {
         store.log(id(0)).load_local_offsets().await.expect("loads");
         assert!(
-            store.partitions.get_active(id(0)).expect("assigned").with(|log| log.segments[0].base > 0) == Some(true)
+            store.common.partitions.get_active(id(0)).expect("assigned").with(|log| log.segments[0].base > 0)
+                == Some(true)
         );
         store.shutdown().await.expect("closes");
         node.put_file(segment(0), b"of a new topic");

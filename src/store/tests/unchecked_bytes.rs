@@ -100,7 +100,7 @@ fn a_partition_is_reported_as_long_as_its_reads_fail() {
     let (world, node) = filled(0);
     assert!(node.flip_bit(&segments(&node)[0], 2_000..2_001));
     with_store(&world, &node, async |store| {
-        let stuck = || Vec::from_iter(store.options.jobs.stuck().into_iter().map(|job| job.subject));
+        let stuck = || Vec::from_iter(store.common.options.jobs.stuck().into_iter().map(|job| job.subject));
         for _ in 0..2 {
             for _ in 0..5 {
                 store.log(id(0)).read_local(request(0, 1)).await.expect_err("it is corrupt");

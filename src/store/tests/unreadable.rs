@@ -179,7 +179,7 @@ fn another_replica_should_lead_only_if_a_follower_is_stuck_for_long() {
     world.block_on(async {
         let store = cold(&node, &fatals, Role::Leader, None).await;
         damage(&node, VALUE);
-        store.damage.read_has_failed(&store.partitions.get_active(id(0)).expect("assigned"), 0, false);
+        store.storage.damage.read_has_failed(&store.common.partitions.get_active(id(0)).expect("assigned"), 0, false);
         let ten_minutes = Duration::from_secs(600);
         node.runtime().sleep(ten_minutes).await;
         assert_eq!(store.find_stuck_follower(|_| true).await, None, "no follower has asked");
@@ -274,7 +274,7 @@ fn a_disk_that_damages_the_next_copy_too_gets_no_other_one() {
         assert!(!can_read(&store, 0).await);
         leads_no_more(&node, &store).await;
         store.set_damaged_aside(id(0), |_, _| false).await.expect("set aside");
-        store.damage.read_has_failed(&store.partitions.get_active(id(0)).expect("assigned"), 0, false);
+        store.storage.damage.read_has_failed(&store.common.partitions.get_active(id(0)).expect("assigned"), 0, false);
         assert!(!store.look_into_failed_read(|_| true, |_, _| false).await, "nobody looks into it");
     });
 }
@@ -302,7 +302,7 @@ fn a_follower_that_cannot_set_its_records_aside_is_replaced_a_second_time() {
     let (world, node) = world(6);
     world.block_on(async {
         let store = cold(&node, &Fatals::default(), Role::Leader, None).await;
-        store.damage.was_replaced(id(0));
+        store.storage.damage.was_replaced(id(0));
         let second = batch_of(&[0], 4_000).len() as u64;
         damage(&node, second + MAGIC.start..second + MAGIC.end);
         for _ in 0..3 {
@@ -406,9 +406,9 @@ fn a_rebuild_of_an_index_finds_damage() {
         let store = cold(&node, &fatals, Role::Leader, None).await;
         let value = 200..300;
         damage(&node, value);
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
         let generation = partition.with(|log| log.segments.generation()).expect("loaded");
-        store.indexes.suspect_index(&partition, 0, generation, "a test");
+        store.storage.indexes.suspect_index(&partition, 0, generation, "a test");
         until_rebuilt(&node, &store).await;
         look(&node, &store, true).await;
         assert_eq!(store.damaged(), [id(0)]);

@@ -66,7 +66,7 @@ fn their_segment_is_closed_in_time() {
         let rt = node.runtime();
         let store = open(&node, &Fatals::default(), 1, 0).await;
         store.reconfigure(id(0), Arc::new(LogConfig { segment_ms: HOUR_MS, ..small_config() }));
-        let segments = || store.partitions.get_active(id(0)).expect("assigned").with(|log| log.segments.len());
+        let segments = || store.common.partitions.get_active(id(0)).expect("assigned").with(|log| log.segments.len());
         append(&store, 1, 100).await;
         rt.sleep(HOUR / 2).await;
         append(&store, 1, 100).await;

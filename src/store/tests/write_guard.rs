@@ -12,9 +12,9 @@ fn with_checkpoint(test: impl AsyncFnOnce(&Store, &Rc<Partition>)) {
     with_store(&world, &node, async |store| {
         store.append(id(0), with_producer(&[0], 100, None), LOCAL).await.expect("appended");
         flush(&store, id(0)).await;
-        let partition = store.partitions.get(id(0)).expect("assigned");
-        assert!(store.states.is_valid(&partition));
-        assert!(store.locks.lock(&partition).await);
+        let partition = store.common.partitions.get(id(0)).expect("assigned");
+        assert!(store.storage.states.is_valid(&partition));
+        assert!(store.storage.locks.lock(&partition).await);
         test(&store, &partition).await;
     });
 }
@@ -22,10 +22,10 @@ fn with_checkpoint(test: impl AsyncFnOnce(&Store, &Rc<Partition>)) {
 #[test]
 fn a_segment_is_removed_after_the_checkpoint_is_invalidated() {
     with_checkpoint(async |store, partition| {
-        let frames = store.states.frames();
-        let guard = store.files.invalidate(partition).await.expect("invalidated");
-        assert_eq!(store.states.frames(), frames + 1);
-        guard.remove(&store.files.segment_path(partition, 0, FileKind::Log)).await.expect("removed");
+        let frames = store.storage.states.frames();
+        let guard = store.storage.files.invalidate(partition).await.expect("invalidated");
+        assert_eq!(store.storage.states.frames(), frames + 1);
+        guard.remove(&store.storage.files.segment_path(partition, 0, FileKind::Log)).await.expect("removed");
     });
 }
 
@@ -33,7 +33,12 @@ fn a_segment_is_removed_after_the_checkpoint_is_invalidated() {
 #[should_panic(expected = "the state checkpoint must be invalidated first")]
 fn a_guard_for_side_files_does_not_remove_a_segment() {
     with_checkpoint(async |store, partition| {
-        let _ = store.files.side_files(partition).remove(&store.files.segment_path(partition, 0, FileKind::Log)).await;
+        let _ = store
+            .storage
+            .files
+            .side_files(partition)
+            .remove(&store.storage.files.segment_path(partition, 0, FileKind::Log))
+            .await;
     });
 }
 
@@ -41,9 +46,9 @@ fn a_guard_for_side_files_does_not_remove_a_segment() {
 #[should_panic(expected = "a state checkpoint was written during a change")]
 fn a_guard_is_not_used_after_a_new_checkpoint() {
     with_checkpoint(async |store, partition| {
-        let guard = store.files.invalidate(partition).await.expect("invalidated");
-        store.states.update(&[partition], true).await.expect("written");
-        let _ = guard.remove(&store.files.segment_path(partition, 0, FileKind::Log)).await;
+        let guard = store.storage.files.invalidate(partition).await.expect("invalidated");
+        store.storage.states.update(&[partition], true).await.expect("written");
+        let _ = guard.remove(&store.storage.files.segment_path(partition, 0, FileKind::Log)).await;
     });
 }
 
@@ -53,7 +58,7 @@ fn a_flush_does_not_write_batches_that_the_journal_lacks() {
     with_checkpoint(async |store, partition| {
         partition.with(|log| log.hold());
         let _waiting = store.append(id(0), with_producer(&[1], 100, None), LOCAL);
-        let _ = store.segments.write_out_locked(partition, Limit::To(2), true, true).await;
+        let _ = store.storage.segments.write_out_locked(partition, Limit::To(2), true, true).await;
     });
 }
 
@@ -61,8 +66,8 @@ fn a_flush_does_not_write_batches_that_the_journal_lacks() {
 #[should_panic(expected = "only the holder of the segments lock may change files")]
 fn segments_are_not_written_without_the_lock() {
     with_checkpoint(async |store, partition| {
-        store.locks.unlock(partition);
+        store.storage.locks.unlock(partition);
         store.append(id(0), with_producer(&[1], 100, None), LOCAL).await.expect("appended");
-        let _ = store.segments.write_out_locked(partition, Limit::Committed, true, true).await;
+        let _ = store.storage.segments.write_out_locked(partition, Limit::Committed, true, true).await;
     });
 }

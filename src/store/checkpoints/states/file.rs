@@ -71,9 +71,9 @@ impl StateCheckpoints {
 
     /// Removes the file, because its states must not be used.
     async fn remove(&self) -> Result<(), StoreError> {
-        self.rt.remove_file(&self.path).await.map_err(StoreError::io("remove the partitions' states"))?;
+        self.common.rt.remove_file(&self.path).await.map_err(StoreError::io("remove the partitions' states"))?;
         let dir = self.path.parent().expect("a file in a directory");
-        self.rt.sync_dir(dir).await.map_err(StoreError::io("remove the partitions' states"))
+        self.common.rt.sync_dir(dir).await.map_err(StoreError::io("remove the partitions' states"))
     }
 
     /// Makes the last frame durable, whose sync may have failed. Each frame before it was synced
@@ -93,7 +93,7 @@ impl StateCheckpoints {
     async fn take_over(&self, file: &File, contents: FileContents) -> Result<(), StoreError> {
         let FileContents { states: recovered, last, position, sequence, .. } = contents;
         // Written in place, because this needs no free disk space.
-        write_again(&self.rt, file, last, position)
+        write_again(&self.common.rt, file, last, position)
             .await
             .map_err(StoreError::io("write the partitions' states again"))?;
         // A frame that the crash has torn may be longer than the next one. If it stays, the next startup may only take
@@ -119,14 +119,14 @@ impl StateCheckpoints {
             if is_here(partition) {
                 file.push(&Entry::State { partition, to: Offset(to), state });
             }
-            self.rt.yield_if_due().await;
+            self.common.rt.yield_if_due().await;
         }
         // Not before the pauses: an unassigned partition that came back in one would keep its state, and nobody would
         // invalidate it.
         self.unassigned.borrow_mut().retain(|id| is_here(*id));
         let (bytes, sequence) = file.finish();
         let len = bytes.len() as u64;
-        self.rt.write_large_file_atomic(&self.path, bytes.into()).await?;
+        self.common.rt.write_large_file_atomic(&self.path, bytes.into()).await?;
         self.file.take();
         self.position.set(len);
         self.sequence.set(sequence);
@@ -137,8 +137,8 @@ impl StateCheckpoints {
     /// Opens the file. Creates it if it is missing, and makes its name durable.
     pub(super) async fn open_file(&self) -> IoResult<()> {
         if self.file.borrow().is_none() {
-            let file = self.rt.open(&self.path, OpenOptions { create: true, ..OpenOptions::default() }).await?;
-            self.rt.sync_dir(self.path.parent().expect("a file in a directory")).await?;
+            let file = self.common.rt.open(&self.path, OpenOptions { create: true, ..OpenOptions::default() }).await?;
+            self.common.rt.sync_dir(self.path.parent().expect("a file in a directory")).await?;
             self.file.replace(Some(file));
         }
         Ok(())

@@ -48,9 +48,7 @@ pub(crate) mod file;
 
 use crate::checkpoints::states::file::{LAP, Request, STATES_FILE, Update, read_states};
 use crate::common::Common;
-use crate::lifecycle::Lifecycle;
 use crate::partition::Partition;
-use crate::partition::map::Partitions;
 use crate::request_queue::RequestQueue;
 use crate::types::FatalReason;
 use bytes::Bytes;
@@ -61,7 +59,7 @@ use coreline_formats::log::journal::{Entry, FrameBuilder};
 use coreline_formats::log::log_config::Durability;
 use coreline_formats::log::partition_state::PartitionState;
 use coreline_io::sync::oneshot;
-use coreline_io::{BLOCK, File, IoError, IoErrorKind, IoResult, OpenOptions, Runtime, TaskGroup, WriteSyncError};
+use coreline_io::{BLOCK, File, IoError, IoErrorKind, IoResult, OpenOptions, TaskGroup, WriteSyncError};
 use futures_util::future::join_all;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -88,9 +86,7 @@ impl Invalidated {
 
 /// The state checkpoints of a shard: their file, and what it held at startup.
 pub(crate) struct StateCheckpoints {
-    rt: Runtime,
-    lifecycle: Rc<Lifecycle>,
-    partitions: Rc<Partitions>,
+    common: Rc<Common>,
     path: PathBuf,
     /// The open file; `None` until something is written.
     file: RefCell<Option<File>>,
@@ -113,11 +109,9 @@ pub(crate) struct StateCheckpoints {
 }
 
 impl StateCheckpoints {
-    pub(crate) fn new(common: &Common, journal_dir: &Path) -> Rc<Self> {
+    pub(crate) fn new(common: &Rc<Common>, journal_dir: &Path) -> Rc<Self> {
         Rc::new(Self {
-            rt: common.rt.clone(),
-            lifecycle: Rc::clone(&common.lifecycle),
-            partitions: Rc::clone(&common.partitions),
+            common: Rc::clone(common),
             path: journal_dir.join(STATES_FILE),
             file: RefCell::default(),
             position: Cell::default(),
@@ -173,7 +167,7 @@ impl StateCheckpoints {
             return;
         }
         let this = self.clone();
-        drop(self.rt.spawn(TaskGroup::Background, "end states", async move {
+        drop(self.common.rt.spawn(TaskGroup::Background, "end states", async move {
             for some in ids.chunks(REQUESTS_MAX) {
                 let ended = join_all(some.iter().map(|id| this.invalidate_removed(*id))).await;
                 if let Some(error) = ended.into_iter().find_map(Result::err) {
@@ -202,7 +196,7 @@ impl StateCheckpoints {
         self.requests.push(request, sender);
         if self.requests.may_serve(1) {
             let this = self.clone();
-            drop(self.rt.spawn(TaskGroup::Replication, "note states", async move {
+            drop(self.common.rt.spawn(TaskGroup::Replication, "note states", async move {
                 while let Some((requests, senders)) = this.requests.next_group(REQUESTS_MAX) {
                     let done = this.serve(requests).await;
                     for sender in senders {
@@ -236,7 +230,7 @@ impl StateCheckpoints {
         }
         let failed = |error: IoError, reason| {
             if error.kind != IoErrorKind::StorageFull {
-                self.lifecycle.die(reason, &error);
+                self.common.lifecycle.die(reason, &error);
             }
             error
         };
@@ -285,8 +279,8 @@ impl StateCheckpoints {
 
     /// Writes the file again, without outdated states. Removes it if it is corrupt.
     async fn compact(&self) -> IoResult<()> {
-        let file = self.rt.open(&self.path, OpenOptions::default()).await?;
-        let contents = match read_states(&self.rt, &file).await {
+        let file = self.common.rt.open(&self.path, OpenOptions::default()).await?;
+        let contents = match read_states(&self.common.rt, &file).await {
             // The last frame must be whole, too: it was synced, and may have invalidated a state.
             Ok(contents) if !contents.damaged && contents.sequence >= self.sequence.get() => contents,
             damaged => {
@@ -296,12 +290,12 @@ impl StateCheckpoints {
                 return self.remove_file().await;
             }
         };
-        let written = self.rewrite(contents.states, |id| self.partitions.contains(id)).await;
+        let written = self.rewrite(contents.states, |id| self.common.partitions.contains(id)).await;
         if written.is_err() {
             // Either the old or the new file may be in place, and the open file may have been replaced.
             self.file.take();
-            let file = self.rt.open(&self.path, OpenOptions::default()).await?;
-            let contents = read_states(&self.rt, &file).await.map_err(unreadable)?;
+            let file = self.common.rt.open(&self.path, OpenOptions::default()).await?;
+            let contents = read_states(&self.common.rt, &file).await.map_err(unreadable)?;
             self.position.set(contents.position);
             self.sequence.set(contents.sequence);
         }
@@ -314,15 +308,15 @@ impl StateCheckpoints {
     }
 
     async fn remove_file(&self) -> IoResult<()> {
-        match self.rt.remove_file(&self.path).await {
+        match self.common.rt.remove_file(&self.path).await {
             Err(error) if error.kind == IoErrorKind::NotFound => {}
             // The file may be gone nevertheless. Then the next attempt would not sync the directory.
-            Err(error) => return Err(self.lifecycle.directory_failed(error)),
+            Err(error) => return Err(self.common.lifecycle.directory_failed(error)),
             Ok(()) => {
                 let dir = self.path.parent().expect("a file in a directory");
                 // Without the sync a power loss could bring the file back, and later changes would not invalidate its
                 // states.
-                self.rt.sync_dir(dir).await.map_err(|e| self.lifecycle.sync_failed(e))?;
+                self.common.rt.sync_dir(dir).await.map_err(|e| self.common.lifecycle.sync_failed(e))?;
             }
         }
         self.closed.set(true);

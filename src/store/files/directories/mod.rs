@@ -8,13 +8,12 @@ use crate::common::Common;
 use crate::disk_reserve::Reserve;
 use crate::files::PartitionFiles;
 use crate::files::shrinking::{shrink, step_bytes};
-use crate::lifecycle::Lifecycle;
 use crate::partition::Partition;
-use crate::types::{StoreError, StoreOptions};
+use crate::types::StoreError;
 use coreline_formats::ids::{PartitionId, TopicId};
 use coreline_formats::protocol::topic_name::{DELETED_SUFFIX, STRAY_SUFFIX, parse_directory_aside};
+use coreline_io::TaskGroup;
 use coreline_io::sync::{Notify, Permit, Semaphore};
-use coreline_io::{Runtime, TaskGroup};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
@@ -31,9 +30,7 @@ pub(crate) type IsKnown = Box<dyn Fn(&str, i32) -> bool>;
 
 /// Renames and removes the directories of partitions, and tracks the topics that they belonged to.
 pub(crate) struct Directories {
-    rt: Runtime,
-    options: Rc<StoreOptions>,
-    lifecycle: Rc<Lifecycle>,
+    common: Rc<Common>,
     reserve: Rc<Reserve>,
     files: Rc<PartitionFiles>,
     waiting: RefCell<VecDeque<PathBuf>>,
@@ -51,11 +48,9 @@ pub(crate) struct Directories {
 }
 
 impl Directories {
-    pub(crate) fn new(common: &Common, reserve: &Rc<Reserve>, files: &Rc<PartitionFiles>) -> Rc<Self> {
+    pub(crate) fn new(common: &Rc<Common>, reserve: &Rc<Reserve>, files: &Rc<PartitionFiles>) -> Rc<Self> {
         Rc::new(Self {
-            rt: common.rt.clone(),
-            options: Rc::clone(&common.options),
-            lifecycle: Rc::clone(&common.lifecycle),
+            common: Rc::clone(common),
             reserve: Rc::clone(reserve),
             files: Rc::clone(files),
             waiting: RefCell::default(),
@@ -116,7 +111,7 @@ impl Directories {
             // The new name is longer, and may need another block of the data directory. If the reserve was spent already, some
             // of it may be left.
             let _alone = self.reserve.use_alone().await;
-            self.reserve.spend_and_renew(&self.rt, &self.lifecycle).await;
+            self.reserve.spend_and_renew(&self.common.rt, &self.common.lifecycle).await;
             renamed = self.rename_away(partition, partition.id.topic, suffix, invalidated).await;
         }
         // Reads in progress may have opened a file in the meantime.
@@ -143,15 +138,15 @@ impl Directories {
             return;
         }
         let this = self.clone();
-        drop(self.rt.spawn(TaskGroup::Background, "remove deleted partitions", async move {
+        drop(self.common.rt.spawn(TaskGroup::Background, "remove deleted partitions", async move {
             while let Some(dir) = this.next() {
-                let (files, step) = (this.rt.list_dir(&dir).await, step_bytes(&this.rt, &this.options));
+                let (files, step) = (this.common.rt.list_dir(&dir).await, step_bytes(&this.common.rt, &this.common.options));
                 for entry in files.unwrap_or_default().iter().filter(|entry| entry.len > step) {
-                    shrink(&this.rt, &this.options, &dir.join(&entry.name)).await;
+                    shrink(&this.common.rt, &this.common.options, &dir.join(&entry.name)).await;
                 }
-                if let Err(error) = this.rt.remove_dir_all(&dir).await {
+                if let Err(error) = this.common.rt.remove_dir_all(&dir).await {
                     tracing::warn!(%error, "failed to remove the directory of a deleted partition; will retry at the next startup");
-                    this.lifecycle.check_device(&error);
+                    this.common.lifecycle.check_device(&error);
                 }
             }
         }));
@@ -160,15 +155,15 @@ impl Directories {
     /// Removes directories that deletions left behind when the process died, and logs directories that belong to no
     /// topic.
     pub(crate) async fn remove_leftovers(self: Rc<Self>) {
-        let Ok(mut entries) = self.rt.list_dir(&self.options.data_dir).await else { return };
+        let Ok(mut entries) = self.common.rt.list_dir(&self.common.options.data_dir).await else { return };
         entries.retain(|e| e.is_dir);
         for entry in &entries {
             // Remove only directories with a name that a deletion gives. The broker does not own any others.
             if parse_directory_aside(&entry.name, DELETED_SUFFIX).is_some() {
                 // Ignore errors: another deletion may be removing the same directory.
-                let _ = self.rt.remove_dir_all(&self.options.data_dir.join(&entry.name)).await;
+                let _ = self.common.rt.remove_dir_all(&self.common.options.data_dir.join(&entry.name)).await;
             }
-            self.rt.yield_if_due().await;
+            self.common.rt.yield_if_due().await;
         }
         self.log_strays(entries).await;
     }

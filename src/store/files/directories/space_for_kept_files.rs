@@ -21,7 +21,7 @@ impl Directories {
 
     /// Fails unless there is space to keep the `bytes` in `dir` beside the log that takes their place.
     pub(crate) async fn check_space_to_keep(&self, dir: &PartitionPath, bytes: u64) -> Result<(), ReadError> {
-        let free = self.rt.free_bytes(&self.options.data_dir).await.map_err(read_failed)?;
+        let free = self.common.rt.free_bytes(&self.common.options.data_dir).await.map_err(read_failed)?;
         // A part stays free: on a full disk, all partitions would refuse writes.
         if free / 5 * 4 < bytes {
             let why = "not enough disk space to fetch the partition again while keeping the old files";
@@ -40,8 +40,8 @@ impl Directories {
     ) -> Result<(), ReadError> {
         let Some(bytes) = self.bytes_in(dir).await else { return Ok(()) };
         self.check_space_to_keep(dir, bytes).await?;
-        let data_dir = &self.options.data_dir;
-        let entries = self.rt.list_dir(data_dir).await.map_err(read_failed)?;
+        let data_dir = &self.common.options.data_dir;
+        let entries = self.common.rt.list_dir(data_dir).await.map_err(read_failed)?;
         let parse =
             |name| [DAMAGED_SUFFIX, OUTDATED_SUFFIX].into_iter().find_map(|end| parse_directory_aside(name, end));
         let kept: Vec<(&str, (&str, i32))> = entries.iter().filter_map(|e| Some((&*e.name, parse(&e.name)?))).collect();
@@ -64,7 +64,7 @@ impl Directories {
         let renamed =
             format!("{}{DELETED_SUFFIX}", name.trim_end_matches(DAMAGED_SUFFIX).trim_end_matches(OUTDATED_SUFFIX));
         let target = data_dir.join(renamed);
-        self.rt.rename(&data_dir.join(name), &target).await.map_err(read_failed)?;
+        self.common.rt.rename(&data_dir.join(name), &target).await.map_err(read_failed)?;
         self.remove_later(target);
         Ok(())
     }

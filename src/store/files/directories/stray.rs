@@ -53,7 +53,7 @@ impl Directories {
             if is_stray(&entry.name) {
                 found.push(&entry.name);
             }
-            self.rt.yield_if_due().await;
+            self.common.rt.yield_if_due().await;
         }
         if !found.is_empty() {
             tracing::warn!(
@@ -62,7 +62,7 @@ impl Directories {
                  stray list {}` lists them all, and says what becomes of them",
                 found[..found.len().min(NAMED_MAX)].join(", "),
                 if found.len() > NAMED_MAX { ", …" } else { "" },
-                self.options.data_dir.display()
+                self.common.options.data_dir.display()
             );
         }
     }
@@ -71,7 +71,7 @@ impl Directories {
     /// directory which that replica has left is no whole log.
     pub(crate) async fn has_records_of_earlier_replica(&self, id: PartitionId) -> bool {
         let topic = partition_metadata::encode_id(id.topic);
-        let entries = self.rt.list_dir(&self.options.data_dir).await.unwrap_or_default();
+        let entries = self.common.rt.list_dir(&self.common.options.data_dir).await.unwrap_or_default();
         entries.iter().any(|entry| parse_directory_aside(&entry.name, STRAY_SUFFIX) == Some((&topic, id.index.0)))
     }
 
@@ -87,7 +87,11 @@ impl Directories {
         let suffix = if deleted { DELETED_SUFFIX } else { STRAY_SUFFIX };
         let renamed = self.rename_away(partition, found, suffix, invalidated).await?;
         self.files.forget_dir(&dir);
-        self.rt.sync_dir(&self.options.data_dir).await.map_err(StoreError::io("set a directory aside"))?;
+        self.common
+            .rt
+            .sync_dir(&self.common.options.data_dir)
+            .await
+            .map_err(StoreError::io("set a directory aside"))?;
         match renamed {
             Some(target) if deleted => self.remove_later(target),
             Some(target) => tracing::warn!(
@@ -119,7 +123,7 @@ impl Directories {
             // `partition.metadata` is missing. It is written after the directory is created and before the first
             // segment: without a segment, another task is just creating the directory.
             Err(error) if error.kind == IoErrorKind::NotFound => {
-                let entries = self.rt.list_dir(&dir).await.unwrap_or_default();
+                let entries = self.common.rt.list_dir(&dir).await.unwrap_or_default();
                 if !entries.iter().any(|e| matches!(parse_file_name(&e.name), Some((_, FileKind::Log)))) {
                     return Ok(None);
                 }
@@ -135,25 +139,25 @@ impl Directories {
         if found.is_some_and(|found| found != topic) {
             return Ok(None);
         }
-        let random = u128::from(self.rt.next_u64()) << 64 | u128::from(self.rt.next_u64());
+        let random = u128::from(self.common.rt.next_u64()) << 64 | u128::from(self.common.rt.next_u64());
         let target = directory_aside(&partition.spec.borrow().topic, partition.id.index.0, random, suffix);
-        let target = self.options.data_dir.join(target);
+        let target = self.common.options.data_dir.join(target);
         let renamed = match BROKER_ENTRIES.contains(&partition.dir_name().as_str()) {
             true => self.move_files(&dir, &target).await,
-            false => self.rt.rename(&dir, &target).await,
+            false => self.common.rt.rename(&dir, &target).await,
         };
         match renamed {
             Ok(()) => {}
             Err(error) if error.kind == IoErrorKind::NotFound => return Ok(None),
             Err(error) => {
-                self.lifecycle.check_device(&error);
+                self.common.lifecycle.check_device(&error);
                 return Err(StoreError::io("rename a partition's directory")(error));
             }
         }
         // Since the check above, another shard may have set the directory aside and created one for a newer topic:
         // rename that one back.
         if found.is_some() && self.topic_of(&target).await.is_ok_and(|now| now != found) {
-            self.rt.rename(&target, &dir).await.map_err(StoreError::io("give a directory its name back"))?;
+            self.common.rt.rename(&target, &dir).await.map_err(StoreError::io("give a directory its name back"))?;
             return Ok(None);
         }
         Ok(Some(target))
@@ -161,23 +165,23 @@ impl Directories {
 
     /// Returns the topic that a partition's directory belongs to, or `None` if its metadata file is corrupt.
     pub(crate) async fn topic_of(&self, dir: &Path) -> IoResult<Option<TopicId>> {
-        let text = self.rt.read_file(&dir.join(METADATA_FILE)).await?;
+        let text = self.common.rt.read_file(&dir.join(METADATA_FILE)).await?;
         Ok(std::str::from_utf8(&text).ok().and_then(partition_metadata::decode))
     }
 
     /// Moves only the partition's files out of a directory that the broker itself uses. Older versions allowed topics
     /// with the names of such directories.
     async fn move_files(&self, dir: &Path, target: &Path) -> IoResult<()> {
-        self.rt.create_dir_all(target).await?;
-        let mut names: Vec<String> = self.rt.list_dir(dir).await?.into_iter().map(|e| e.name).collect();
+        self.common.rt.create_dir_all(target).await?;
+        let mut names: Vec<String> = self.common.rt.list_dir(dir).await?.into_iter().map(|e| e.name).collect();
         names.retain(|name| is_partition_file(name));
         // Move the file with the topic ID last: until then, it shows that the remaining files belong to this topic.
         names.sort_by_key(|name| name == METADATA_FILE);
         for name in names {
-            self.rt.rename(&dir.join(&name), &target.join(&name)).await?;
+            self.common.rt.rename(&dir.join(&name), &target.join(&name)).await?;
         }
-        self.rt.sync_dir(target).await?;
-        self.rt.sync_dir(dir).await
+        self.common.rt.sync_dir(target).await?;
+        self.common.rt.sync_dir(dir).await
     }
 }
 

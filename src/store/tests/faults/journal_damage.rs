@@ -186,7 +186,7 @@ fn a_truncated_or_removed_file_of_the_newest_lap_refuses_the_start() {
             for n in 0..batches {
                 store.append(id(0), batch_of(&[n], BATCH_BYTES), LOCAL).await.expect("acked");
             }
-            store.journal.last_lap()
+            store.storage.journal.last_lap()
         });
         assert_eq!(lap.number() > 3, batches > 100);
         node.crash_by(CrashKind::PowerLoss);
@@ -225,7 +225,7 @@ fn a_lap_without_frames_is_no_damage_and_hides_none_of_the_lap_before() {
                 node.disk_faults(|f| f.no_room(DiskOp::Write, path));
             }
             store.append(id(0), batch_of(&[BATCHES], BATCH_BYTES), LOCAL).await.expect_err("the disk is full");
-            assert_eq!(store.journal.last_lap().number(), 3);
+            assert_eq!(store.storage.journal.last_lap().number(), 3);
         });
         node.crash_by(CrashKind::PowerLoss);
         node.disk_faults(|f| f.clear());

@@ -42,7 +42,7 @@ fn a_stop_without_time_leaves_the_states_of_other_partitions() {
     world.block_on(async {
         let store = open(&node, &Fatals::default(), PARTITIONS, 0).await;
         let known = (0..PARTITIONS)
-            .filter(|n| store.partitions.get_active(id(*n)).expect("assigned").has_checkpoint.get())
+            .filter(|n| store.common.partitions.get_active(id(*n)).expect("assigned").has_checkpoint.get())
             .count() as u32;
         let before = node.read_bytes();
         for n in 0..PARTITIONS {
@@ -71,8 +71,8 @@ fn crash_during_stop(after: Duration, how: CrashKind) -> bool {
         flush(&store, id(1)).await;
         append(&store, (0..2).map(|n| batch_of(&[n], 4_000))).await;
         flush(&store, id(0)).await;
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
-        assert!(store.locks.lock(&partition).await, "no flush comes before the stop");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
+        assert!(store.storage.locks.lock(&partition).await, "no flush comes before the stop");
         append(&store, (2..COUNT).map(|n| batch_of(&[n], 4_000))).await;
         assert!(partition.has_checkpoint.get());
         partition.with(|log| log.free_segments());
@@ -127,10 +127,11 @@ fn a_full_disk_does_not_keep_the_states() {
     with_store(&world, &node, async |store| {
         append(&store, [batch_of(&[0], 100)].into_iter()).await;
         flush(&store, id(0)).await;
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
         assert!(partition.has_checkpoint.get());
         node.disk_faults(|f| f.no_room(DiskOp::Write, checkpoints::states::file::STATES_FILE));
-        let (ended, removed) = join(store.files.invalidate(&partition), store.states.remove_all()).await;
+        let (ended, removed) =
+            join(store.storage.files.invalidate(&partition), store.storage.states.remove_all()).await;
         let ended = ended.map(drop);
         assert!(ended.is_ok() && removed.is_ok(), "{ended:?} {removed:?}");
         assert!(!paths(&node).iter().any(|path| path.ends_with(checkpoints::states::file::STATES_FILE)));
@@ -170,7 +171,7 @@ fn a_stop_waits_for_a_log_that_is_cut_after_it_has_begun() {
             append(&store, (0..5).map(|n| batch_of(&[n], 100))).await;
             flush(&store, id(0)).await;
             node.disk_faults(|f| f.slow(DiskOp::Write, ".journal", Duration::from_millis(5)));
-            let (partition, cutting) = (store.partitions.get_active(id(0)).expect("assigned"), store.clone());
+            let (partition, cutting) = (store.common.partitions.get_active(id(0)).expect("assigned"), store.clone());
             let cut = async move { cutting.log(id(0)).truncate(Offset(3)).await };
             drop(node.runtime().spawn(TaskGroup::Requests, "cut", cut));
             until(&node, || store.commits.is_busy()).await;

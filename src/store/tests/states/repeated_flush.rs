@@ -35,9 +35,9 @@ async fn flush_beyond_the_state(node: &SimNode, end: u64) {
     flush(&store, id(0)).await;
     append(&store, batches(2..8)).await;
     node.disk_faults(|f| f.no_room(DiskOp::Write, checkpoints::states::file::STATES_FILE));
-    let partition = store.partitions.get_active(id(0)).expect("assigned");
+    let partition = store.common.partitions.get_active(id(0)).expect("assigned");
     store.loader.flush_partition(&partition).await.expect_err("there is no room for the state");
-    store.lists.write().await;
+    store.storage.lists.write().await;
     // The first of these group commits notes the flush.
     append(&store, batches(8..end)).await;
     node.disk_faults(|f| f.clear());
@@ -64,11 +64,11 @@ fn a_repeated_flush_leaves_the_next_batches_whole() {
             let hanging = store.append(id(1), batch_of(&[1], 100), LOCAL);
             store.assign(spec(0, 0, small_config()));
             store.assignments_complete();
-            let partition = store.partitions.get_active(id(0)).expect("assigned");
+            let partition = store.common.partitions.get_active(id(0)).expect("assigned");
             let flushed_end = || partition.with(|log| log.flushed_end());
             until(&node, || flushed_end().is_some_and(|end| end > 2)).await;
             // A deletion on a full disk does this.
-            store.states.remove_all().await.expect("removed");
+            store.storage.states.remove_all().await.expect("removed");
             assert_eq!(flushed_end(), Some(4), "the flush has written one piece");
             assert!(hanging.now_or_never().is_none(), "its sync is not done");
         });
@@ -97,10 +97,10 @@ fn a_repeated_flush_without_room_leaves_what_was_flushed() {
         node.set_disk_capacity(Some(used));
         store.assign(spec(0, 0, small_config()));
         store.assignments_complete();
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
         store.loader.flush_partition(&partition).await.expect_err("the segment cannot grow");
         assert_eq!(partition.with(|log| log.flushed_end()), Some(2));
-        store.states.remove_all().await.expect("removed");
+        store.storage.states.remove_all().await.expect("removed");
     });
     node.set_disk_capacity(None);
     die(&node, CrashKind::Kill);
@@ -120,7 +120,7 @@ fn segments_begin_where_they_did_before_a_crash() {
         store
     };
     let bases = |store: &Store| {
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
         partition.with(|log| log.segments.iter().map(|segment| segment.base).collect::<Vec<_>>()).expect("loaded")
     };
     let before = world.block_on(async {

@@ -138,7 +138,7 @@ fn a_replica_that_came_back_may_have_fewer_segments() {
         let store = open(&node, &Fatals::default(), 2, 0).await;
         store.delete(id(0)).await.expect("deleted");
         // As for each new replica.
-        store.lists.write().await;
+        store.storage.lists.write().await;
         store.assign(spec(0, 0, small_config()));
         for n in 0..5 {
             store.append(id(0), batch_of(&[n], 30_000), LOCAL).await.expect("acked");
@@ -162,7 +162,7 @@ fn partitions_that_are_assigned_after_the_first_load_are_checked_too() {
             store.assign(spec(0, 0, small_config()));
             store.assignments_complete();
             // The next start must find the list, too.
-            store.lists.write().await;
+            store.storage.lists.write().await;
             store.log(id(0)).load_local_offsets().await.expect_err("a segment is lost");
         });
         restart(&node);
@@ -222,7 +222,7 @@ fn segments_that_are_lost_after_a_crash_refuse_their_partition_and_end_no_proces
             for number in 40..end {
                 store.append(id(0), batch_of(&[number], 100), LOCAL).await.expect("acked");
             }
-            assert!(store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
+            assert!(store.common.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
         });
         restart(&node);
         let (all, segments) = (files(&node, ""), files(&node, ".log"));
@@ -529,7 +529,7 @@ fn a_device_that_fails_to_write_the_lists_is_not_used_any_further() {
     world.block_on(async {
         let store = LogStore::open(node.runtime(), small_options(0, &fatals)).await.expect("opens");
         node.disk_faults(|faults| faults.fail_every(DiskOp::Write, LISTS));
-        store.lists.write().await;
+        store.storage.lists.write().await;
     });
     assert_eq!(fatals.take(), [FatalReason::Directory]);
 }
@@ -542,7 +542,7 @@ fn the_list_of_a_log_that_was_cut_stays_complete() {
     world.block_on(async {
         let store = open(&node, &Fatals::default(), 2, 0).await;
         store.log(id(0)).truncate(Offset(50)).await.expect("cut");
-        store.lists.write().await;
+        store.storage.lists.write().await;
         store.append(id(0), batch_of(&[50], 100), LOCAL).await.expect("acked");
         flush(&store, id(0)).await;
     });
@@ -551,7 +551,7 @@ fn the_list_of_a_log_that_was_cut_stays_complete() {
         let store = open(&node, &Fatals::default(), 2, 0).await;
         store.log(id(0)).load_local_offsets().await.expect("loads");
         assert!(
-            store.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get(),
+            store.common.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get(),
             "its directory was not looked at"
         );
         store.shutdown().await.expect("closes");
@@ -703,7 +703,7 @@ fn a_replica_that_is_recreated_in_the_same_leader_epoch_has_its_own_list() {
     world.block_on(async {
         let third = LogStore::open(node.runtime(), dying_options(2, &Fatals::default())).await.expect("opens");
         for _ in 0..9 {
-            assert!(third.lists.try_write().await);
+            assert!(third.storage.lists.try_write().await);
         }
         let second = open_second(&node, 0, false).await;
         second.delete(id(0)).await.expect("deleted");
@@ -714,7 +714,7 @@ fn a_replica_that_is_recreated_in_the_same_leader_epoch_has_its_own_list() {
         batch::assign(&mut records, Offset(0), LeaderEpoch(0), None);
         second.append_fetched(id(0), LeaderEpoch(0), records.freeze()).await.expect("committed");
         for _ in 0..9 {
-            assert!(third.lists.try_write().await);
+            assert!(third.storage.lists.try_write().await);
         }
     });
     restart(&node);
@@ -739,19 +739,19 @@ fn a_core_hides_the_list_in_another_file_only_if_it_has_reset_the_replica() {
         world.block_on(async {
             let second = LogStore::open(node.runtime(), dying_options(1, &Fatals::default())).await.expect("opens");
             second.assignments_complete();
-            second.lists.read_once().await.expect("readable");
+            second.storage.lists.read_once().await.expect("readable");
             if is_reset {
-                second.lists.forget(id(0));
+                second.storage.lists.forget(id(0));
             }
             second.assign(spec(0, 0, small_config()));
             // After the first write, it no longer counts as reset.
-            assert!(second.lists.try_write().await && second.lists.try_write().await);
+            assert!(second.storage.lists.try_write().await && second.storage.lists.try_write().await);
         });
         restart(&node);
         world.block_on(async {
             let second = open_second(&node, 0, false).await;
-            second.lists.read_once().await.expect("readable");
-            assert_eq!(second.lists.saved(id(0)).expect("listed").bases.is_empty(), is_reset);
+            second.storage.lists.read_once().await.expect("readable");
+            assert_eq!(second.storage.lists.saved(id(0)).expect("listed").bases.is_empty(), is_reset);
         });
     }
 }
@@ -763,14 +763,14 @@ fn a_core_that_has_loaded_a_log_hides_the_list_in_another_file() {
     world.block_on(async {
         let second = open_second(&node, 0, false).await;
         let end = second.log(id(0)).load_local_offsets().await.expect("loads").log_end;
-        second.truncation.unload(&second.partitions.get_active(id(0)).expect("assigned"), end.0);
-        assert!(second.lists.try_write().await);
+        second.truncation.unload(&second.common.partitions.get_active(id(0)).expect("assigned"), end.0);
+        assert!(second.storage.lists.try_write().await);
     });
     restart(&node);
     world.block_on(async {
         let second = open_second(&node, 0, false).await;
-        second.lists.read_once().await.expect("readable");
-        assert_eq!(second.lists.saved(id(0)).expect("listed").bases, [0_i64; 0]);
+        second.storage.lists.read_once().await.expect("readable");
+        assert_eq!(second.storage.lists.saved(id(0)).expect("listed").bases, [0_i64; 0]);
     });
 }
 
@@ -783,7 +783,7 @@ fn the_lists_of_a_core_outrank_those_of_the_core_that_has_handed_the_partition_o
         let to = LogStore::open(node.runtime(), dying_options(1, &Fatals::default())).await.expect("opens");
         to.assignments_complete();
         for store in [&to, &from, &from, &from, &from] {
-            assert!(store.lists.try_write().await);
+            assert!(store.storage.lists.try_write().await);
         }
         let handed = from.hand_over(from.withdraw(id(0)).expect("there")).await.expect("handed over");
         to.expect(id(0), handed);

@@ -45,7 +45,7 @@ fn a_frame_that_is_damaged_in_the_middle_says_that_nothing_is_known() {
     for is_damaged in [true, false] {
         with_store(&world, &node, async |store| {
             // The first start must not use any state. Its flushes may write new ones, which the second start finds.
-            assert!(!is_damaged || store.states.recovered_ends().is_empty());
+            assert!(!is_damaged || store.storage.states.recovered_ends().is_empty());
             assert_eq!(numbers(&store, 0).await, [0, 1, 2]);
             store.log(id(1)).load_local_offsets().await.expect("loads");
             assert_eq!(read_all(&store, id(1), 0, 10_000).await, [(0, 0)]);
@@ -140,7 +140,7 @@ fn what_follows_a_frame_without_its_padding_is_found() {
     let (path, bytes) = file_of_states(&node);
     node.put_file(&path, &bytes[..bytes.len() - 512]);
     with_store(&world, &node, async |store| {
-        assert_eq!(store.states.recovered_ends().len(), 1);
+        assert_eq!(store.storage.states.recovered_ends().len(), 1);
         append(&store, [batch_of(&[2], 30_000)].into_iter()).await;
     });
     die(&node, CrashKind::PowerLoss);
@@ -154,7 +154,7 @@ fn what_follows_a_frame_without_its_padding_is_found() {
 fn what_follows_a_rename_that_found_no_room_is_found() {
     let (world, node) = world(42);
     let last = with_store(&world, &node, async |store| {
-        let partition = store.partitions.get_active(id(0)).expect("assigned");
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
         // The first state creates the file, which also takes a sync of the directory.
         append(&store, [batch_of(&[0], 100)].into_iter()).await;
         flush(&store, id(0)).await;
@@ -182,7 +182,7 @@ fn what_follows_a_rename_that_found_no_room_is_found() {
     });
     die(&node, CrashKind::Kill);
     with_store(&world, &node, async |store| {
-        assert!(store.states.recovered_ends().contains_key(&id(1)), "the file is whole");
+        assert!(store.storage.states.recovered_ends().contains_key(&id(1)), "the file is whole");
         assert_eq!(numbers(&store, 0).await, (0..=last).collect::<Vec<_>>());
     });
 }
@@ -196,7 +196,7 @@ fn a_removal_that_fails_ends_the_process() {
         append(&store, (0..2).map(|n| batch_of(&[n], 100))).await;
         flush(&store, id(0)).await;
         node.disk_faults(|f| f.fail_next(DiskOp::Meta, checkpoints::states::file::STATES_FILE));
-        let removed = run_task(&node, async move { store.states.remove_all().await.is_ok() }).await;
+        let removed = run_task(&node, async move { store.storage.states.remove_all().await.is_ok() }).await;
         assert_eq!(removed, None, "the process goes on");
     });
     assert_eq!(fatals.take(), [FatalReason::Directory]);

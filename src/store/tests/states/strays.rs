@@ -108,7 +108,7 @@ fn records_of_an_unknown_topic_are_kept_beside_its_segments() {
         for (number, size) in [(0, 100), (1, 30_000), (2, 100)] {
             store.append(id(0), batch_of(&[number], size), LOCAL).await.expect("acked");
         }
-        store.lists.write().await;
+        store.storage.lists.write().await;
     });
     restart(&node);
     world.block_on(async {
@@ -145,7 +145,7 @@ fn a_partition_that_comes_back_has_its_segments() {
         store.log(id(0)).load_local_offsets().await.expect("loads");
         // As for each new replica.
         store.delete(id(0)).await.expect("deleted");
-        store.lists.write().await;
+        store.storage.lists.write().await;
         store.assign(spec(0, 1, small_config()));
         assert_eq!(read_all(&store, id(0), 0, 1000).await, [(0, 0), (1, 1)]);
         store.shutdown().await.expect("closes");
@@ -308,8 +308,8 @@ fn a_first_copy_with_a_device_error_is_not_taken_for_an_earlier_replica() {
     world.block_on(async {
         let store = open_as(&node, &Fatals::default(), Role::Follower, 1).await;
         store.continues_first_copy(id(0));
-        store.damage.disk_has_failed(id(0));
-        assert!(!store.damage.take_perhaps_new(id(0)));
+        store.storage.damage.disk_has_failed(id(0));
+        assert!(!store.storage.damage.take_perhaps_new(id(0)));
     });
 }
 
@@ -486,7 +486,7 @@ fn a_replica_that_comes_back_has_a_directory_of_its_own() {
         let store = LogStore::open(node.runtime(), dying_options(0, &Fatals::default())).await.expect("opens");
         store.keep_unknown(|_| false);
         store.assignments_complete();
-        let kept = store.partitions.get_active(id(0)).expect("its records are kept");
+        let kept = store.common.partitions.get_active(id(0)).expect("its records are kept");
         store.loader.flush_partition(&kept).await.expect("flushed");
         store.remove_kept_aside(|_| true).await;
         store.assign(spec(0, 1, small_config()));
