@@ -5,18 +5,12 @@ use coreline_formats::ids::{Offset, PartitionId};
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 
+#[derive(Default)]
 pub(crate) struct CommitHooks {
     high_watermark: RefCell<Rc<[HighWatermarkHook]>>,
     commit: RefCell<Rc<[CommitHook]>>,
     marker: RefCell<Vec<MarkerHook>>,
     hand_over: OnceCell<HandOverHook>,
-}
-
-impl Default for CommitHooks {
-    fn default() -> Self {
-        let (high_watermark, commit) = (RefCell::new(Rc::from([])), RefCell::new(Rc::from([])));
-        Self { high_watermark, commit, marker: RefCell::default(), hand_over: OnceCell::new() }
-    }
 }
 
 impl CommitHooks {

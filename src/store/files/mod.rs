@@ -62,13 +62,8 @@ impl PartitionPath {
 }
 
 /// An open file of a partition that cannot be changed through this handle. The methods are those of [`File`].
+#[derive(Clone)]
 pub(crate) struct ReadOnlyFile(Rc<File>);
-
-impl Clone for ReadOnlyFile {
-    fn clone(&self) -> Self {
-        Self(Rc::clone(&self.0))
-    }
-}
 
 impl ReadOnlyFile {
     pub(crate) fn read_at(&self, offset: u64, len: usize) -> impl Future<Output = IoResult<Bytes>> {

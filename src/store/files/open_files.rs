@@ -9,13 +9,13 @@ use std::rc::Rc;
 /// Open files by path. An evicted file that is still in use closes when its last user drops it.
 #[derive(Debug)]
 pub(super) struct FileCache {
-    inner: RefCell<Inner<File>>,
+    inner: RefCell<Inner>,
     max: usize,
 }
 
-#[derive(Debug)]
-struct Inner<F> {
-    open: HashMap<Rc<Path>, (Rc<F>, u64)>,
+#[derive(Debug, Default)]
+struct Inner {
+    open: HashMap<Rc<Path>, (Rc<File>, u64)>,
     /// Paths by the tick of their last use: the first one is the least recently used.
     order: BTreeMap<u64, Rc<Path>>,
     tick: u64,
@@ -25,8 +25,7 @@ struct Inner<F> {
 
 impl FileCache {
     pub(super) fn new(max: usize) -> Self {
-        let inner = Inner { open: HashMap::new(), order: BTreeMap::new(), tick: 0, forgotten: 0 };
-        Self { inner: RefCell::new(inner), max: max.max(1) }
+        Self { inner: RefCell::default(), max: max.max(1) }
     }
 
     /// Returns the file at `path`, and opens it if necessary. If it does not exist and `create` is true, creates it.
@@ -82,8 +81,8 @@ pub(super) fn is_below(path: &Path, dir: &Path) -> bool {
     path.as_os_str().as_encoded_bytes().starts_with(dir.as_os_str().as_encoded_bytes()) && path.starts_with(dir)
 }
 
-impl<F> Inner<F> {
-    fn hit(&mut self, path: &Path) -> Option<Rc<F>> {
+impl Inner {
+    fn hit(&mut self, path: &Path) -> Option<Rc<File>> {
         self.tick += 1;
         let tick = self.tick;
         let (file, used) = self.open.get_mut(path)?;
@@ -94,7 +93,7 @@ impl<F> Inner<F> {
         Some(file)
     }
 
-    fn insert(&mut self, path: &Path, file: Rc<F>, max: usize) -> Vec<Rc<F>> {
+    fn insert(&mut self, path: &Path, file: Rc<File>, max: usize) -> Vec<Rc<File>> {
         self.tick += 1;
         let path: Rc<Path> = Rc::from(path);
         self.open.insert(path.clone(), (file, self.tick));

@@ -24,8 +24,8 @@ const SYNCS_IN_FLIGHT: usize = 16;
 
 /// Files that a load has written and that no sync covers yet.
 #[derive(Debug)]
-pub(crate) struct Unsynced<F> {
-    pub(crate) files: Vec<Rc<F>>,
+pub(crate) struct Unsynced {
+    pub(crate) files: Vec<Rc<File>>,
     /// The directory of the files. It must be synced, too, because their names must be durable.
     pub(crate) dir: PartitionPath,
     /// A file that exists: a sync of the whole file system needs a file, and does not work with a directory.
@@ -33,24 +33,13 @@ pub(crate) struct Unsynced<F> {
 }
 
 /// The request queues of a store.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct SharedIo {
     dirs: RequestQueue<PathBuf, IoResult<DirContents>>,
     lens: RequestQueue<PathBuf, IoResult<u64>>,
-    syncs: RequestQueue<Unsynced<File>, Result<(), StoreError>>,
+    syncs: RequestQueue<Unsynced, Result<(), StoreError>>,
     /// Syncs of the data directory, for names that have changed in it.
     names: RequestQueue<(), IoResult<()>>,
-}
-
-impl Default for SharedIo {
-    fn default() -> Self {
-        Self {
-            dirs: RequestQueue::default(),
-            lens: RequestQueue::default(),
-            syncs: RequestQueue::default(),
-            names: RequestQueue::default(),
-        }
-    }
 }
 
 impl PartitionFiles {
@@ -93,7 +82,7 @@ impl PartitionFiles {
     }
 
     /// Makes files durable that were written before the call. If that fails, the store has stopped.
-    pub(crate) async fn sync_settled(self: &Rc<Self>, unsynced: Unsynced<File>) -> Result<(), StoreError> {
+    pub(crate) async fn sync_settled(self: &Rc<Self>, unsynced: Unsynced) -> Result<(), StoreError> {
         let (sender, receiver) = oneshot();
         self.shared_io.syncs.push(unsynced, sender);
         if self.shared_io.syncs.may_serve(1) {
@@ -130,7 +119,7 @@ impl PartitionFiles {
         synced.map_err(StoreError::io("make names in the data directory durable"))
     }
 
-    async fn sync_group(&self, group: Vec<Unsynced<File>>, senders: Vec<OneshotSender<Result<(), StoreError>>>) {
+    async fn sync_group(&self, group: Vec<Unsynced>, senders: Vec<OneshotSender<Result<(), StoreError>>>) {
         if group.len() < self.common.options.shared_sync_partitions {
             let syncs = stream::iter(group).map(|unsynced| self.sync_alone(unsynced));
             let results: Vec<_> = syncs.buffered(SYNCS_IN_FLIGHT).collect().await;
@@ -146,7 +135,7 @@ impl PartitionFiles {
         }
     }
 
-    async fn sync_alone(&self, unsynced: Unsynced<File>) -> Result<(), StoreError> {
+    async fn sync_alone(&self, unsynced: Unsynced) -> Result<(), StoreError> {
         let failed = |e| StoreError::io("sync what was settled")(self.common.lifecycle.sync_failed(e));
         for file in unsynced.files {
             file.sync_data().await.map_err(failed)?;

@@ -29,8 +29,8 @@ use coreline_formats::ids::{Offset, PartitionId};
 use coreline_formats::log::journal::{ENTRY_HEADER_LEN, Entry, FrameBuilder};
 use coreline_formats::log::recovery_time::RecoveryCosts;
 use coreline_formats::log::segment_mark::{MARK_LEN_MAX, SegmentMark};
+use coreline_io::IoErrorKind;
 use coreline_io::sync::Notify;
-use coreline_io::{File, IoErrorKind};
 use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -40,7 +40,7 @@ pub(crate) struct Journal {
     common: Rc<Common>,
     dir: PathBuf,
     file_bytes: u64,
-    state: RefCell<ring::State<File>>,
+    state: RefCell<ring::State>,
     /// Notified when a lap is freed, when a slice is filled, and when a write finds the disk full.
     changed: Rc<Notify>,
     /// The disk has space to fill a file with zeros at once, instead of just ahead of the writer.

@@ -68,11 +68,11 @@ pub(crate) struct LapState {
 }
 
 /// The file that the writer appends to.
-struct Current<F> {
+struct Current {
     lap: Lap,
     /// The first lap that is needed according to the note about this one.
     live_from: Lap,
-    plain: F,
+    plain: File,
     position: Cell<u64>,
     sequence: Cell<u64>,
     /// All blocks below this position have been written, and the file's size is durable.
@@ -106,7 +106,7 @@ enum FillSync {
     Failed,
 }
 
-impl<F> Current<F> {
+impl Current {
     /// Returns where the next zeros may go: behind all frames, also the one that is being written.
     fn fill_start(&self) -> u64 {
         self.filled.get().max(self.position.get()).max(self.writing.get())
@@ -126,7 +126,7 @@ pub(crate) struct Ring {
     pub(crate) frames: Option<u64>,
 }
 
-pub(super) struct State<F> {
+pub(super) struct State {
     laps: VecDeque<LapState>,
     free: VecDeque<usize>,
     /// The file in which a lap is about to begin.
@@ -134,7 +134,7 @@ pub(super) struct State<F> {
     next_file: usize,
     /// The files whose full length this process has made durable. The sync of an earlier process may have failed.
     extended: BTreeSet<usize>,
-    current: Option<Rc<Current<F>>>,
+    current: Option<Rc<Current>>,
     last_lap: Lap,
     /// Number of frames in the lap before the current one, if known.
     frames_before: Option<u64>,
@@ -144,7 +144,7 @@ pub(super) struct State<F> {
     released: u64,
 }
 
-impl<F> State<F> {
+impl State {
     /// Takes the number of a file that does not exist yet.
     fn new_file(&mut self) -> usize {
         self.next_file += 1;
@@ -190,7 +190,7 @@ impl Journal {
         self.dir.join(file_name(index))
     }
 
-    fn current(&self) -> Option<Rc<Current<File>>> {
+    fn current(&self) -> Option<Rc<Current>> {
         self.state.borrow().current.clone()
     }
 
@@ -269,7 +269,7 @@ impl Journal {
     }
 
     /// Returns true if the current lap must end, or the disk had no space for its last frame and another file is free.
-    fn ends_early(&self, current: &Current<File>) -> bool {
+    fn ends_early(&self, current: &Current) -> bool {
         current.must_end.get()
             || current.was_refused.get() && current.sequence.get() > 0 && !self.state.borrow().free.is_empty()
     }
@@ -433,7 +433,7 @@ impl Journal {
     /// If the sync fails, the process must end, even if that was for lack of space, as it may be on btrfs or a
     /// thin-provisioned volume. A power loss might bring the frame back, beside batches with the same offsets that went
     /// directly to a segment. And with `durability=written`, the sync covers frames that are acknowledged already.
-    async fn void(&self, current: &Current<File>) -> Result<(), WriteSyncError> {
+    async fn void(&self, current: &Current) -> Result<(), WriteSyncError> {
         let zeros = Bytes::from_static(&[0; BLOCK]);
         match current.plain.write_at(current.position.get(), &[zeros]).await {
             Err(error) if error.kind != IoErrorKind::StorageFull => Err(WriteSyncError::Write(error)),
@@ -446,7 +446,7 @@ impl Journal {
         }
     }
 
-    async fn write_at_end(&self, current: &Current<File>, frame: &Bytes, sync: bool) -> Result<(), WriteSyncError> {
+    async fn write_at_end(&self, current: &Current, frame: &Bytes, sync: bool) -> Result<(), WriteSyncError> {
         let position = current.position.get();
         let (end, frame) = (position + frame.len() as u64, std::slice::from_ref(frame));
         assert!(end <= self.file_bytes, "a frame ends at {end}, in a file of {} bytes", self.file_bytes);
@@ -482,7 +482,7 @@ impl Journal {
 
     /// Waits for a sync of zeros that has overlapped one of frames. The kernel reports an error of an open file only once, so that
     /// sync may get the error that has cost the frames.
-    async fn confirm_sync(&self, current: &Current<File>) -> IoResult<()> {
+    async fn confirm_sync(&self, current: &Current) -> IoResult<()> {
         while current.fill_sync.get() == FillSync::UnderWay {
             self.changed.notified().await;
         }
@@ -494,7 +494,7 @@ impl Journal {
         }
     }
 
-    async fn wait_for_fill(&self, current: &Current<File>, end: u64) {
+    async fn wait_for_fill(&self, current: &Current, end: u64) {
         while current.filling.get().is_some_and(|from| from < end) {
             self.changed.notified().await;
         }
@@ -520,13 +520,13 @@ impl Journal {
         }));
     }
 
-    fn wants_fill(&self, current: &Current<File>) -> bool {
+    fn wants_fill(&self, current: &Current) -> bool {
         let filled = current.filled.get();
         let ahead = current.position.get() + self.common.options.journal_fill_bytes * FILL_AHEAD_SLICES;
         !current.closed.get() && filled < self.file_bytes && (filled < ahead || self.fills_whole_files.get())
     }
 
-    async fn fill(&self, current: &Current<File>) -> Result<(), WriteSyncError> {
+    async fn fill(&self, current: &Current) -> Result<(), WriteSyncError> {
         let slice = self.common.options.journal_fill_bytes.min(self.file_bytes);
         let zeros = Bytes::from(vec![0; slice as usize]);
         while self.wants_fill(current) {
