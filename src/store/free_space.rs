@@ -14,7 +14,7 @@ use crate::shared::shared_disk::Space;
 use crate::types::{AppendError, StoreOptions};
 use coreline_formats::protocol::topic_name::{AUDIT_TOPIC, OFFSETS_TOPIC, STATE_TOPIC};
 use coreline_io::sync::Notify;
-use coreline_io::within;
+use coreline_io::{TaskGroup, within};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -71,8 +71,13 @@ impl FreeSpace {
         fits.then_some(()).ok_or("the disk has too little free space for the compacted copy of a segment")
     }
 
+    /// Starts the task that measures the free space.
+    pub(crate) fn start(self: &Rc<Self>, reserve_of: Box<dyn Fn(u64) -> u64>) {
+        drop(self.common.rt.spawn(TaskGroup::Replication, "free space", Rc::clone(self).run(reserve_of)));
+    }
+
     /// Measures until the store stops. `reserve_of` returns the reserve of a disk of that size.
-    pub(crate) async fn run(self: Rc<Self>, reserve_of: impl Fn(u64) -> u64) {
+    async fn run(self: Rc<Self>, reserve_of: Box<dyn Fn(u64) -> u64>) {
         let (StoreOptions { disk, data_dir, .. }, mut own) = (&*self.common.options, 0);
         disk.add_store();
         while self.common.lifecycle.is_running() {

@@ -34,6 +34,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::partition_state::segment_list::SegmentList;
 use coreline_io::{IoResult, TaskGroup};
+use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, stream};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -284,16 +285,21 @@ impl HandOver {
     }
 
     /// See [`crate::LogStore::disown`].
-    pub(crate) async fn disown(self: &Rc<Self>, ids: impl IntoIterator<Item = PartitionId>) -> Result<(), StoreError> {
-        let entries = ids.into_iter().map(|partition| self.commits.journal_deletion(partition));
-        let mut journaled = stream::iter(entries).buffer_unordered(DISOWNED_AT_ONCE);
-        while let Some(result) = journaled.next().await {
-            if result.is_err() && self.common.lifecycle.disk_was_full_recently() {
-                return Err(StoreError::io("note which partitions other cores have now")(storage_full()));
+    pub(crate) fn disown<'a>(
+        self: &'a Rc<Self>,
+        ids: &'a mut dyn Iterator<Item = PartitionId>,
+    ) -> LocalBoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            let entries = ids.map(|partition| self.commits.journal_deletion(partition));
+            let mut journaled = stream::iter(entries).buffer_unordered(DISOWNED_AT_ONCE);
+            while let Some(result) = journaled.next().await {
+                if result.is_err() && self.common.lifecycle.disk_was_full_recently() {
+                    return Err(StoreError::io("note which partitions other cores have now")(storage_full()));
+                }
+                result.map_err(|_| StoreError::Stopped)?;
             }
-            result.map_err(|_| StoreError::Stopped)?;
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// See [`crate::LogStore::expect`].

@@ -6,18 +6,17 @@ use crate::LogStore;
 use crate::types::{CleanerOptions, CompactionState, DoubtHook, EndOffsets, ReadError};
 use coreline_formats::ids::Offset;
 use coreline_formats::protocol::compact_topic::JournalErasure;
-use coreline_io::TaskGroup;
-use std::rc::Rc;
+use futures_util::future::LocalBoxFuture;
 use std::time::Duration;
 
-impl PartitionLog<'_> {
+impl<'a> PartitionLog<'a> {
     /// Answers DeleteRecords: moves the log start offset to `to` (`-1`: the high watermark). The new start is durable
     /// when the future resolves. Returns the log start offset, which is larger than `to` if it was before.
     ///
     /// # Errors
     /// As [`Self::read_local`]; `POLICY_VIOLATION` for a topic that is only compacted; `NOT_LEADER_OR_FOLLOWER`.
-    pub async fn delete_local_records(self, to: Offset) -> Result<Offset, ReadError> {
-        self.wait(Patience::UntilOffline, |store, id| store.retention.delete_records(id, to)).await
+    pub fn delete_local_records(self, to: Offset) -> LocalBoxFuture<'a, Result<Offset, ReadError>> {
+        Box::pin(self.wait(Patience::UntilOffline, move |store, id| store.retention.delete_records(id, to)))
     }
 
     /// Truncates the log to `to`. A batch that holds `to` is removed as a whole, so the log may end before `to`. The
@@ -25,8 +24,8 @@ impl PartitionLog<'_> {
     ///
     /// # Errors
     /// As [`Self::read_local`]; `OFFSET_OUT_OF_RANGE` if the log would end before its start.
-    pub async fn truncate(self, to: Offset) -> Result<EndOffsets, ReadError> {
-        self.wait(Patience::UntilOffline, |store, id| store.truncation.truncate(id, to)).await
+    pub fn truncate(self, to: Offset) -> LocalBoxFuture<'a, Result<EndOffsets, ReadError>> {
+        Box::pin(self.wait(Patience::UntilOffline, move |store, id| store.truncation.truncate(id, to)))
     }
 
     /// Returns the offset up to which a partition was compacted, if that is known in memory.
@@ -41,8 +40,8 @@ impl PartitionLog<'_> {
     ///
     /// # Errors
     /// As [`Self::read_local`]; `POLICY_VIOLATION` if the topic is not compacted.
-    pub async fn compact_now(self) -> Result<CompactionState, ReadError> {
-        self.wait(Patience::UntilOffline, |store, id| store.compactor.compact_now(id)).await
+    pub fn compact_now(self) -> LocalBoxFuture<'a, Result<CompactionState, ReadError>> {
+        Box::pin(self.wait(Patience::UntilOffline, move |store, id| store.compactor.compact_now(id)))
     }
 
     /// Returns how far the compaction of a partition is.
@@ -79,11 +78,7 @@ impl LogStore {
 
     /// Refuses records from now on while the disk has less free space than `reserve_of` returns for its size.
     pub fn keep_free(&self, reserve_of: impl Fn(u64) -> u64 + 'static) {
-        drop(self.common.rt.spawn(
-            TaskGroup::Replication,
-            "free space",
-            Rc::clone(&self.storage.space).run(reserve_of),
-        ));
+        self.storage.space.start(Box::new(reserve_of));
     }
 
     /// Sets `producer.id.expiration.check.interval.ms`.

@@ -13,10 +13,14 @@ use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_formats::log::partition_metadata;
 use coreline_formats::log::segment::{FileKind, file_name, parse_file_name};
 use coreline_io::{IoErrorKind, IoResult, OpenOptions};
+use futures_util::future::LocalBoxFuture;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
+
+/// See [`LogStore::leftovers`].
+type Leftovers = (Vec<LeaderEpoch>, Option<LogEnd>);
 
 impl LogStore {
     /// Returns how the names of a partition's directories begin. Only one store of a disk deals with them.
@@ -31,30 +35,32 @@ impl LogStore {
     ///
     /// # Errors
     /// An I/O error.
-    pub async fn leftovers(
-        &self,
+    pub fn leftovers<'a>(
+        &'a self,
         id: PartitionId,
-        topic: &str,
-    ) -> Result<(Vec<LeaderEpoch>, Option<LogEnd>), StoreError> {
-        let (mut found, mut end) = (Vec::new(), None);
-        for name in self.leftover_names(id, topic) {
-            let dir = self.common.options.data_dir.join(format!("{name}-{}", id.index));
-            match self.storage.directories.topic_of(&dir).await {
-                Ok(owner) if owner == Some(id.topic) => {}
-                Err(error) if error.kind != IoErrorKind::NotFound => {
-                    return Err(StoreError::io("read the topic's id")(error));
+        topic: &'a str,
+    ) -> LocalBoxFuture<'a, Result<Leftovers, StoreError>> {
+        Box::pin(async move {
+            let (mut found, mut end) = (Vec::new(), None);
+            for name in self.leftover_names(id, topic) {
+                let dir = self.common.options.data_dir.join(format!("{name}-{}", id.index));
+                match self.storage.directories.topic_of(&dir).await {
+                    Ok(owner) if owner == Some(id.topic) => {}
+                    Err(error) if error.kind != IoErrorKind::NotFound => {
+                        return Err(StoreError::io("read the topic's id")(error));
+                    }
+                    _ => continue,
                 }
-                _ => continue,
+                let file = match self.common.rt.read_file(&dir.join(EPOCHS_FILE)).await {
+                    Err(error) if error.kind == IoErrorKind::NotFound => Default::default(),
+                    read => read.map_err(StoreError::io("read the leader epochs"))?,
+                };
+                let epochs = LeaderEpochs::decode(&String::from_utf8_lossy(&file));
+                found.push(epochs.and_then(|epochs| epochs.latest()).unwrap_or(LeaderEpoch(0)));
+                end = end.max(self.end_in(&dir).await.map_err(StoreError::io("read a segment"))?);
             }
-            let file = match self.common.rt.read_file(&dir.join(EPOCHS_FILE)).await {
-                Err(error) if error.kind == IoErrorKind::NotFound => Default::default(),
-                read => read.map_err(StoreError::io("read the leader epochs"))?,
-            };
-            let epochs = LeaderEpochs::decode(&String::from_utf8_lossy(&file));
-            found.push(epochs.and_then(|epochs| epochs.latest()).unwrap_or(LeaderEpoch(0)));
-            end = end.max(self.end_in(&dir).await.map_err(StoreError::io("read a segment"))?);
-        }
-        Ok((found, end))
+            Ok((found, end))
+        })
     }
 
     /// Returns the end of the last intact batch in a directory that no log has loaded; `None` if it has none.
@@ -95,12 +101,14 @@ impl LogStore {
     ///
     /// # Errors
     /// As [`Self::delete`].
-    pub async fn drop_kept_aside(&self, id: PartitionId) -> Result<(), StoreError> {
-        if !self.keeps_aside(id) {
-            return Ok(());
-        }
-        self.storage.directories.forget_kept_aside(id);
-        self.deletion.delete(id).await
+    pub fn drop_kept_aside(&self, id: PartitionId) -> LocalBoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async move {
+            if !self.keeps_aside(id) {
+                return Ok(());
+            }
+            self.storage.directories.forget_kept_aside(id);
+            self.deletion.delete(id).await
+        })
     }
 
     /// Removes the directories of a partition. The caller has a [`LoadHold`](crate::LoadHold) on it, and no store of the
@@ -108,27 +116,33 @@ impl LogStore {
     ///
     /// # Errors
     /// An I/O error.
-    pub async fn remove_leftovers(self: &Rc<Self>, id: PartitionId, topic: &str) -> Result<(), StoreError> {
-        assert!(self.common.options.late_deletions.contains(id), "{id}: a new replica could load these files");
-        assert!(self.common.partitions.get(id).is_none_or(|known| known.with(|_| ()).is_none()), "{id} is in use");
-        for topic in self.leftover_names(id, topic) {
-            // A rename would also take a directory whose topic is unknown.
-            let owner = self
-                .storage
-                .directories
-                .topic_of(&self.common.options.data_dir.join(format!("{topic}-{}", id.index)))
-                .await;
-            if owner.is_ok_and(|owner| owner == Some(id.topic)) {
-                let (leader_epoch, config, role) = (LeaderEpoch(0), Arc::default(), Role::Follower);
-                let partition =
-                    Partition::new(PartitionSpec { id, topic, leader_epoch, config, role, all_in_sync: true });
-                let invalidated = self.commits.journal_deletion(id).await.map_err(StoreError::Refused);
-                self.storage.journal.release_all(id);
-                self.storage.directories.remove_dir_of(&partition, &invalidated?).await?;
+    pub fn remove_leftovers<'a>(
+        self: &'a Rc<Self>,
+        id: PartitionId,
+        topic: &'a str,
+    ) -> LocalBoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            assert!(self.common.options.late_deletions.contains(id), "{id}: a new replica could load these files");
+            assert!(self.common.partitions.get(id).is_none_or(|known| known.with(|_| ()).is_none()), "{id} is in use");
+            for topic in self.leftover_names(id, topic) {
+                // A rename would also take a directory whose topic is unknown.
+                let owner = self
+                    .storage
+                    .directories
+                    .topic_of(&self.common.options.data_dir.join(format!("{topic}-{}", id.index)))
+                    .await;
+                if owner.is_ok_and(|owner| owner == Some(id.topic)) {
+                    let (leader_epoch, config, role) = (LeaderEpoch(0), Arc::default(), Role::Follower);
+                    let partition =
+                        Partition::new(PartitionSpec { id, topic, leader_epoch, config, role, all_in_sync: true });
+                    let invalidated = self.commits.journal_deletion(id).await.map_err(StoreError::Refused);
+                    self.storage.journal.release_all(id);
+                    self.storage.directories.remove_dir_of(&partition, &invalidated?).await?;
+                }
             }
-        }
-        self.refused.remove(id).await;
-        Ok(())
+            self.refused.remove(id).await;
+            Ok(())
+        })
     }
 
     /// Returns the deletions that are under way on the disk of this store.

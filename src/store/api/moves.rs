@@ -6,6 +6,7 @@ use crate::hand_over::Withdrawn;
 use crate::partition::carried_state::Handed;
 use crate::types::StoreError;
 use coreline_formats::ids::PartitionId;
+use futures_util::future::LocalBoxFuture;
 use std::rc::Rc;
 
 impl PartitionLog<'_> {
@@ -51,8 +52,8 @@ impl LogStore {
     /// # Errors
     /// The partition is a replica that is being truncated or repaired; it cannot be loaded, flushed or noted in the journal; the store is stopping;
     /// or a compaction waits for disk space in the middle of a swap. The partition then stays in this store.
-    pub async fn hand_over(self: &Rc<Self>, withdrawn: Withdrawn) -> Result<Handed, StoreError> {
-        self.moves.hand_over(withdrawn).await.map(|departed| departed.handed)
+    pub fn hand_over(self: &Rc<Self>, withdrawn: Withdrawn) -> LocalBoxFuture<'_, Result<Handed, StoreError>> {
+        Box::pin(async move { self.moves.hand_over(withdrawn).await.map(|departed| departed.handed) })
     }
 
     /// Ends a move: drops what this shard has kept for it. If the partition is not in this store, another shard owns
@@ -74,7 +75,7 @@ impl LogStore {
     /// # Errors
     /// The disk is full, or the store is stopping.
     pub async fn disown(self: &Rc<Self>, ids: impl IntoIterator<Item = PartitionId>) -> Result<(), StoreError> {
-        self.moves.disown(ids).await
+        self.moves.disown(&mut ids.into_iter()).await
     }
 
     /// Keeps the state that another shard has handed over, for the next load of the partition.

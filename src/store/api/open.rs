@@ -26,6 +26,7 @@ use crate::truncation::Truncation;
 use crate::types::{StoreError, StoreOptions};
 use crate::verification::Verifier;
 use coreline_io::{Runtime, TaskGroup};
+use futures_util::future::LocalBoxFuture;
 use std::rc::Rc;
 
 impl LogStore {
@@ -33,7 +34,11 @@ impl LogStore {
     ///
     /// # Errors
     /// An I/O error, or a journal that is corrupt or missing.
-    pub async fn open(runtime: Runtime, mut options: StoreOptions) -> Result<Rc<Self>, StoreError> {
+    pub fn open(runtime: Runtime, options: StoreOptions) -> LocalBoxFuture<'static, Result<Rc<Self>, StoreError>> {
+        Box::pin(Self::recover_and_start(runtime, options))
+    }
+
+    async fn recover_and_start(runtime: Runtime, mut options: StoreOptions) -> Result<Rc<Self>, StoreError> {
         options.journal_file_bytes -= options.journal_file_bytes % coreline_io::BLOCK as u64;
         options.check();
         let common = Common::new(runtime, options);

@@ -8,6 +8,7 @@ use crate::types::{PartitionSpec, Role, StoreError};
 use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};
 use coreline_formats::log::log_config::LogConfig;
 use coreline_formats::log::partition_metadata;
+use futures_util::future::LocalBoxFuture;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -142,17 +143,19 @@ impl LogStore {
     /// before, on any shard, its old segments are not expected. Sets aside the records that the journal had of it if it
     /// could not be loaded: its directory may be gone since, and the log would begin with them. Nor does a high
     /// watermark count that a checkpoint still has of it. Call this before the partition is assigned.
-    pub async fn begins_anew(&self, id: PartitionId) {
-        // A partition that another shard has handed over brings its files along.
-        if !self.common.partitions.is_arriving(id) {
-            self.refused.set_aside(id).await;
-            // Nothing may wait between this and the assignment: a write of the lists would pass over the partition, and
-            // count as done for it.
-            self.storage.lists.forget(id);
-            self.storage.damage.begins_anew(id);
-            self.storage.high_watermarks.keep(id, 0);
-            self.storage.high_watermarks.note_change();
-        }
+    pub fn begins_anew(&self, id: PartitionId) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            // A partition that another shard has handed over brings its files along.
+            if !self.common.partitions.is_arriving(id) {
+                self.refused.set_aside(id).await;
+                // Nothing may wait between this and the assignment: a write of the lists would pass over the partition, and
+                // count as done for it.
+                self.storage.lists.forget(id);
+                self.storage.damage.begins_anew(id);
+                self.storage.high_watermarks.keep(id, 0);
+                self.storage.high_watermarks.note_change();
+            }
+        })
     }
 
     /// Records at startup that a reassignment is adding this replica, which is not in sync. If neither the journal nor a
@@ -175,8 +178,8 @@ impl LogStore {
     ///
     /// # Errors
     /// The journal refuses the entry, or an I/O error. The partition is removed from the store in any case.
-    pub async fn delete(self: &Rc<Self>, id: PartitionId) -> Result<(), StoreError> {
-        self.deletion.delete(id).await
+    pub fn delete(self: &Rc<Self>, id: PartitionId) -> LocalBoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(self.deletion.delete(id))
     }
 
     /// Records that these topics were deleted: if one of their directories has the name that a newer topic needs, it
@@ -231,7 +234,7 @@ impl LogStore {
         for id in kept.into_iter().filter(|id| is_known(*id)) {
             self.storage.directories.forget_kept_aside(id);
             self.keep_directory(id);
-            if let Err(error) = self.deletion.delete(id).await {
+            if let Err(error) = self.delete(id).await {
                 tracing::warn!(partition = %id, %error, "failed to set aside the old records of a partition that was assigned to this node again");
             }
         }

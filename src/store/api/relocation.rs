@@ -14,6 +14,7 @@ use crate::partition::{Partition, Phase};
 use crate::types::{AppendError, PartitionSpec, ReadError, Role, StoreError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
+use futures_util::future::LocalBoxFuture;
 use std::rc::Rc;
 
 /// The bytes in the segment files of a log that do not change any more.
@@ -83,8 +84,10 @@ impl LogStore {
     }
 
     /// Sets aside what an earlier replica of a partition has left in this store. Call this before [`Self::hold_arrival`].
-    pub async fn prepare_arrival(&self, id: PartitionId) {
-        self.refused.set_aside(id).await;
+    pub fn prepare_arrival(&self, id: PartitionId) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.refused.set_aside(id).await;
+        })
     }
 
     /// Assigns a partition whose files are not here yet. It counts as loading until [`Self::complete_arrival`].
@@ -114,14 +117,16 @@ impl LogStore {
     ///
     /// # Errors
     /// As [`Self::hand_over`]. The partition then stays in this store.
-    pub async fn depart(self: &Rc<Self>, id: PartitionId) -> Result<Departed, StoreError> {
-        let withdrawn = self.moves.withdraw(id).ok_or(StoreError::Refused(ErrorCode::UnknownTopicOrPartition))?;
-        self.common.partitions.moves_away(id, self.common.rt.now());
-        let departed = self.moves.hand_over(withdrawn).await;
-        if departed.is_err() {
-            self.common.partitions.comes_back(id);
-        }
-        departed
+    pub fn depart(self: &Rc<Self>, id: PartitionId) -> LocalBoxFuture<'_, Result<Departed, StoreError>> {
+        Box::pin(async move {
+            let withdrawn = self.moves.withdraw(id).ok_or(StoreError::Refused(ErrorCode::UnknownTopicOrPartition))?;
+            self.common.partitions.moves_away(id, self.common.rt.now());
+            let departed = self.moves.hand_over(withdrawn).await;
+            if departed.is_err() {
+                self.common.partitions.comes_back(id);
+            }
+            departed
+        })
     }
 
     /// Takes over the state of a [held](Self::hold_arrival) partition that its files do not have.
@@ -135,8 +140,8 @@ impl LogStore {
 
     /// Makes that state durable, so that a load after a crash does not use that of an earlier replica on this disk. Returns
     /// false if the disk is full.
-    pub async fn checkpoint_arrival(&self) -> bool {
-        self.storage.high_watermarks.write().await && self.storage.lists.try_write().await
+    pub fn checkpoint_arrival(&self) -> LocalBoxFuture<'_, bool> {
+        Box::pin(async move { self.storage.high_watermarks.write().await && self.storage.lists.try_write().await })
     }
 
     /// Loads a held partition, whose directory is in place now.
@@ -165,9 +170,14 @@ impl LogStore {
     ///
     /// # Errors
     /// An I/O error.
-    pub async fn remove_departed(self: &Rc<Self>, departed: &Departed) -> Result<(), StoreError> {
-        self.forget_state(departed.partition.id);
-        self.storage.directories.remove_dir_of(&departed.partition, &departed.invalidated).await
+    pub fn remove_departed<'a>(
+        self: &'a Rc<Self>,
+        departed: &'a Departed,
+    ) -> LocalBoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            self.forget_state(departed.partition.id);
+            self.storage.directories.remove_dir_of(&departed.partition, &departed.invalidated).await
+        })
     }
 
     fn forget_state(&self, id: PartitionId) {

@@ -10,12 +10,13 @@ use coreline_cluster::replication::truncation::PlannedTruncation;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::journal::salvage::LogEnd;
 use coreline_io::sync::Notified;
+use futures_util::future::LocalBoxFuture;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::rc::Rc;
 
-impl PartitionLog<'_> {
+impl<'a> PartitionLog<'a> {
     /// Returns true if a corrupt partition is [given up](Self::give_up_damaged).
     pub fn is_given_up(self) -> bool {
         self.with(|store, id| store.storage.damage.is_given_up(id))
@@ -49,16 +50,15 @@ impl PartitionLog<'_> {
     ///
     /// # Errors
     /// As [`Self::read_local`]; `NOT_LEADER_OR_FOLLOWER` in another leader epoch; `CORRUPT_MESSAGE`.
-    pub async fn take_over_producers(
+    pub fn take_over_producers(
         self,
         leader_epoch: LeaderEpoch,
         start: Offset,
         snapshot: Bytes,
-    ) -> Result<(), ReadError> {
-        self.wait(Patience::UntilOffline, |store, id| {
+    ) -> LocalBoxFuture<'a, Result<(), ReadError>> {
+        Box::pin(self.wait(Patience::UntilOffline, move |store, id| {
             store.replicas.take_over_producers(id, leader_epoch, start, snapshot)
-        })
-        .await
+        }))
     }
 
     /// Waits until nothing of a log is uncommitted. Returns its end, and the leader epoch of its last record, which is
@@ -82,8 +82,8 @@ impl PartitionLog<'_> {
     ///
     /// # Errors
     /// As [`Self::read_local`].
-    pub async fn plan_truncation(self, diverged: Diverged) -> Result<PlannedTruncation, ReadError> {
-        self.wait(Patience::UntilOffline, |store, id| store.replicas.plan_truncation(id, diverged)).await
+    pub fn plan_truncation(self, diverged: Diverged) -> LocalBoxFuture<'a, Result<PlannedTruncation, ReadError>> {
+        Box::pin(self.wait(Patience::UntilOffline, move |store, id| store.replicas.plan_truncation(id, diverged)))
     }
 
     /// Compares the end of a follower's log, and the leader epoch of its last record, with this log. Returns `None` if
@@ -109,28 +109,29 @@ impl PartitionLog<'_> {
     ///
     /// # Errors
     /// As [`Self::read_local`]; `NOT_LEADER_OR_FOLLOWER` in another leader epoch.
-    pub async fn truncate_to(
+    pub fn truncate_to(
         self,
         leader_epoch: LeaderEpoch,
         diverged: Diverged,
-    ) -> Result<(Offset, LeaderEpoch), ReadError> {
-        self.wait(Patience::UntilOffline, |store, id| store.replicas.truncate_to(id, leader_epoch, diverged)).await
+    ) -> LocalBoxFuture<'a, Result<(Offset, LeaderEpoch), ReadError>> {
+        Box::pin(
+            self.wait(Patience::UntilOffline, move |store, id| store.replicas.truncate_to(id, leader_epoch, diverged)),
+        )
     }
 
     /// Truncates as [`Self::truncate_to`] does, after it has made a durable copy of the records from `from` on.
     ///
     /// # Errors
     /// As [`Self::truncate_to`]; `KAFKA_STORAGE_ERROR` if the disk has no space for the copy. The log stays as it is then.
-    pub async fn set_aside_and_truncate(
+    pub fn set_aside_and_truncate(
         self,
         leader_epoch: LeaderEpoch,
         diverged: Diverged,
         from: Offset,
-    ) -> Result<(), ReadError> {
-        self.wait(Patience::UntilOffline, |store, id| {
+    ) -> LocalBoxFuture<'a, Result<(), ReadError>> {
+        Box::pin(self.wait(Patience::UntilOffline, move |store, id| {
             store.replicas.set_aside_and_truncate(id, leader_epoch, diverged, from)
-        })
-        .await
+        }))
     }
 
     /// Moves the start of a follower's log to that of its leader, the one of `leader_epoch`. A log that ends before
@@ -138,8 +139,16 @@ impl PartitionLog<'_> {
     ///
     /// # Errors
     /// As [`Self::read_local`]; `NOT_LEADER_OR_FOLLOWER` in another leader epoch.
-    pub async fn follow_log_start(self, leader_epoch: LeaderEpoch, start: Offset) -> Result<(), ReadError> {
-        self.wait(Patience::UntilOffline, |store, id| store.replicas.follow_log_start(id, leader_epoch, start)).await
+    pub fn follow_log_start(
+        self,
+        leader_epoch: LeaderEpoch,
+        start: Offset,
+    ) -> LocalBoxFuture<'a, Result<(), ReadError>> {
+        Box::pin(
+            self.wait(Patience::UntilOffline, move |store, id| {
+                store.replicas.follow_log_start(id, leader_epoch, start)
+            }),
+        )
     }
 
     /// Records that all replicas that may lead next have deleted the records before `to`.
@@ -217,12 +226,12 @@ impl PartitionLog<'_> {
     ///
     /// # Errors
     /// As [`Self::rewind`]; `KAFKA_STORAGE_ERROR` if the disk has no space for the copy, or a batch cannot be read.
-    pub async fn set_aside(
+    pub fn set_aside(
         self,
         leader_epoch: LeaderEpoch,
         from: Offset,
-    ) -> Result<(PathBuf, Range<Offset>), ReadError> {
-        self.wait(Patience::UntilOffline, |store, id| store.replicas.set_aside(id, leader_epoch, from)).await
+    ) -> LocalBoxFuture<'a, Result<(PathBuf, Range<Offset>), ReadError>> {
+        Box::pin(self.wait(Patience::UntilOffline, move |store, id| store.replicas.set_aside(id, leader_epoch, from)))
     }
 
     /// Durably truncates a mirrored log that leads. A log that begins after `to` is emptied, and begins at 0.
@@ -230,8 +239,8 @@ impl PartitionLog<'_> {
     /// # Errors
     /// As [`Self::read_local`]; `NOT_LEADER_OR_FOLLOWER` in another leader epoch; `POLICY_VIOLATION` if records from `to` on are
     /// only in tiered storage.
-    pub async fn rewind(self, leader_epoch: LeaderEpoch, to: Offset) -> Result<(), ReadError> {
-        self.wait(Patience::UntilOffline, |store, id| store.replicas.rewind(id, leader_epoch, to)).await
+    pub fn rewind(self, leader_epoch: LeaderEpoch, to: Offset) -> LocalBoxFuture<'a, Result<(), ReadError>> {
+        Box::pin(self.wait(Patience::UntilOffline, move |store, id| store.replicas.rewind(id, leader_epoch, to)))
     }
 
     /// Returns the offset before which a leader may lack tombstones and markers. It covers all reads that have finished.
@@ -247,8 +256,16 @@ impl PartitionLog<'_> {
     ///
     /// # Errors
     /// As [`Self::read_local`]; `NOT_LEADER_OR_FOLLOWER` in another leader epoch.
-    pub async fn continue_log(self, leader_epoch: LeaderEpoch, removed_end: Offset) -> Result<bool, ReadError> {
-        self.wait(Patience::UntilOffline, |store, id| store.replicas.continue_log(id, leader_epoch, removed_end)).await
+    pub fn continue_log(
+        self,
+        leader_epoch: LeaderEpoch,
+        removed_end: Offset,
+    ) -> LocalBoxFuture<'a, Result<bool, ReadError>> {
+        Box::pin(
+            self.wait(Patience::UntilOffline, move |store, id| {
+                store.replicas.continue_log(id, leader_epoch, removed_end)
+            }),
+        )
     }
 
     /// Empties the log of a follower. With `keeps_files`, they are set aside like those of a corrupt replica; `is_in_sync` is as
@@ -263,7 +280,7 @@ impl PartitionLog<'_> {
         is_in_sync: impl Fn(&str, i32) -> bool + 'static,
     ) -> Result<(), ReadError> {
         self.wait(Patience::UntilOffline, |store, id| {
-            store.replicas.begin_again(id, leader_epoch, keeps_files, is_in_sync)
+            store.replicas.begin_again(id, leader_epoch, keeps_files, Box::new(is_in_sync))
         })
         .await
     }
@@ -292,7 +309,7 @@ impl LogStore {
         id: PartitionId,
         is_in_sync: impl Fn(&str, i32) -> bool + 'static,
     ) -> Result<(), ReadError> {
-        self.replicas.set_damaged_aside(id, is_in_sync).await
+        self.replicas.set_damaged_aside(id, Box::new(is_in_sync)).await
     }
 
     /// Returns true if new batches would wait for a group commit that is in progress.
@@ -319,12 +336,12 @@ impl LogStore {
         can_spare: impl Fn(PartitionId) -> bool,
         is_in_sync: impl Fn(&str, i32) -> bool,
     ) -> bool {
-        self.replicas.look_into_failed_read(can_spare, is_in_sync).await
+        self.replicas.look_into_failed_read(&can_spare, &is_in_sync).await
     }
 
     /// Returns a partition in which a follower has been stuck for ten minutes at records that are corrupt here, if
     /// another replica `can_lead`. Returns it again only if a follower is stuck for as long again.
     pub async fn find_stuck_follower(self: &Rc<Self>, can_lead: impl Fn(PartitionId) -> bool) -> Option<PartitionId> {
-        self.replicas.find_stuck_follower(can_lead).await
+        self.replicas.find_stuck_follower(&can_lead).await
     }
 }

@@ -5,7 +5,7 @@ use crate::journal::{Journal, last_lap};
 use crate::types::{PartitionSpec, StoreError, StoreOptions};
 use coreline_formats::ids::PartitionId;
 use coreline_io::{IoError, IoErrorKind, IoResult, Runtime, TaskGroup};
-use futures_util::future::{Either, select};
+use futures_util::future::{Either, LocalBoxFuture, select};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::pin::pin;
@@ -21,8 +21,8 @@ impl LogStore {
     ///
     /// # Errors
     /// The store is closed already, or an I/O error.
-    pub async fn shutdown(self: &Rc<Self>) -> Result<(), StoreError> {
-        self.closer.close(None).await
+    pub fn shutdown(self: &Rc<Self>) -> LocalBoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(self.closer.close(None))
     }
 
     /// As [`Self::shutdown`], but returns after `time` at the latest. Records that are not flushed by then stay in the
@@ -31,18 +31,19 @@ impl LogStore {
     ///
     /// # Errors
     /// As [`Self::shutdown`].
-    pub async fn shutdown_within(self: &Rc<Self>, time: Duration) -> Result<(), StoreError> {
-        let store = self.clone();
-        // This needs a task of its own: a timeout must not drop it halfway, because others may be waiting for
-        // partitions that it has locked.
-        let closing = self
-            .common
-            .rt
-            .spawn(TaskGroup::Requests, "close the store", async move { store.closer.close(Some(time / 4 * 3)).await });
-        match select(pin!(closing), pin!(self.common.rt.sleep(time))).await {
-            Either::Left((closed, _)) => closed,
-            Either::Right(_) => self.closer.stop_now(),
-        }
+    pub fn shutdown_within(self: &Rc<Self>, time: Duration) -> LocalBoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async move {
+            let store = self.clone();
+            // This needs a task of its own: a timeout must not drop it halfway, because others may be waiting for
+            // partitions that it has locked.
+            let closing = self.common.rt.spawn(TaskGroup::Requests, "close the store", async move {
+                store.closer.close(Some(time / 4 * 3)).await
+            });
+            match select(pin!(closing), pin!(self.common.rt.sleep(time))).await {
+                Either::Left((closed, _)) => closed,
+                Either::Right(_) => self.closer.stop_now(),
+            }
+        })
     }
 
     /// Moves the records of all journals to segments and removes the journals. This is needed when the number of cores
@@ -53,54 +54,56 @@ impl LogStore {
     ///
     /// # Errors
     /// As [`LogStore::open`], and if a journal could not be emptied, for example because the disk is full.
-    pub async fn drain_journals(
-        runtime: &Runtime,
-        options: &StoreOptions,
-        names: &dyn Fn(PartitionId) -> Option<PartitionSpec>,
-    ) -> Result<(), StoreError> {
-        let root = options.data_dir.join("journal");
-        let entries = match runtime.list_dir(&root).await {
-            Ok(entries) => entries,
-            Err(error) if error.kind == IoErrorKind::NotFound => return Ok(()),
-            Err(error) => return Err(StoreError::io("list the journals")(error)),
-        };
-        let found: BTreeSet<u16> =
-            entries.iter().filter_map(|e| e.name.strip_prefix("shard-").and_then(|n| n.parse().ok())).collect();
-        if entries.iter().any(|entry| entry.name == DRAINED) {
-            // An earlier call was interrupted.
-            let removed = runtime.remove_dir_all(&root.join(DRAINED)).await;
-            removed.map_err(StoreError::io("remove a drained journal"))?;
-        }
-        if found.is_empty() {
-            return Ok(());
-        }
-        tracing::info!(journals = found.len(), directory = %options.data_dir.display(), "flushing the old journals");
-        for shard in found {
-            let options = StoreOptions { shard, tidies_directory: shard == 0, ..options.clone() };
-            let store = LogStore::open(runtime.clone(), options).await?;
-            store.common.lifecycle.set_draining();
-            store.keep_unknown(|id| names(id).is_some());
-            let ids = store.contents.ids();
-            for spec in ids.into_iter().filter_map(names) {
-                store.assign(spec);
+    pub fn drain_journals<'a>(
+        runtime: &'a Runtime,
+        options: &'a StoreOptions,
+        names: &'a dyn Fn(PartitionId) -> Option<PartitionSpec>,
+    ) -> LocalBoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            let root = options.data_dir.join("journal");
+            let entries = match runtime.list_dir(&root).await {
+                Ok(entries) => entries,
+                Err(error) if error.kind == IoErrorKind::NotFound => return Ok(()),
+                Err(error) => return Err(StoreError::io("list the journals")(error)),
+            };
+            let found: BTreeSet<u16> =
+                entries.iter().filter_map(|e| e.name.strip_prefix("shard-").and_then(|n| n.parse().ok())).collect();
+            if entries.iter().any(|entry| entry.name == DRAINED) {
+                // An earlier call was interrupted.
+                let removed = runtime.remove_dir_all(&root.join(DRAINED)).await;
+                removed.map_err(StoreError::io("remove a drained journal"))?;
             }
-            store.assignments_complete();
-            store.shutdown().await?;
-            if store.storage.journal.all_live().next().is_some() {
-                if store.common.lifecycle.disk_was_full_recently() {
-                    let cause = std::io::Error::from(std::io::ErrorKind::StorageFull);
-                    let error = IoError::new("move the journal to segments", cause).on(store.storage.journal.dir());
-                    return Err(StoreError::io("change the number of cores")(error));
+            if found.is_empty() {
+                return Ok(());
+            }
+            tracing::info!(journals = found.len(), directory = %options.data_dir.display(), "flushing the old journals");
+            for shard in found {
+                let options = StoreOptions { shard, tidies_directory: shard == 0, ..options.clone() };
+                let store = LogStore::open(runtime.clone(), options).await?;
+                store.common.lifecycle.set_draining();
+                store.keep_unknown(|id| names(id).is_some());
+                let ids = store.contents.ids();
+                for spec in ids.into_iter().filter_map(names) {
+                    store.assign(spec);
                 }
-                return Err(StoreError::Corrupt(format!(
-                    "the journal of shard {shard} could not be moved to segments"
-                )));
+                store.assignments_complete();
+                store.shutdown().await?;
+                if store.storage.journal.all_live().next().is_some() {
+                    if store.common.lifecycle.disk_was_full_recently() {
+                        let cause = std::io::Error::from(std::io::ErrorKind::StorageFull);
+                        let error = IoError::new("move the journal to segments", cause).on(store.storage.journal.dir());
+                        return Err(StoreError::io("change the number of cores")(error));
+                    }
+                    return Err(StoreError::Corrupt(format!(
+                        "the journal of shard {shard} could not be moved to segments"
+                    )));
+                }
+                remove_drained(runtime, &root, &store.storage.journal)
+                    .await
+                    .map_err(StoreError::io("remove a drained journal"))?;
             }
-            remove_drained(runtime, &root, &store.storage.journal)
-                .await
-                .map_err(StoreError::io("remove a drained journal"))?;
-        }
-        runtime.sync_dir(&root).await.map_err(StoreError::io("remove drained journals"))
+            runtime.sync_dir(&root).await.map_err(StoreError::io("remove drained journals"))
+        })
     }
 }
 

@@ -7,9 +7,10 @@ use crate::LogStore;
 use crate::types::{PartitionSpec, ReadError};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::retention::{LocalFacts, Policy};
+use futures_util::future::LocalBoxFuture;
 use std::ops::Range;
 
-impl PartitionLog<'_> {
+impl<'a> PartitionLog<'a> {
     /// Waits a moment for the current group commit, if the disk has light clients. Call it between the turns of a transfer.
     pub async fn yield_to_light_clients(self) {
         if let Some((store, _)) = self.store() {
@@ -29,8 +30,10 @@ impl PartitionLog<'_> {
     ///
     /// # Errors
     /// As [`Self::read_local`].
-    pub async fn advance_local_start(self, epoch: LeaderEpoch, start: Offset) -> Result<(), ReadError> {
-        self.wait(Patience::UntilOffline, |store, id| store.retention.advance_local_start(id, epoch, start.0)).await
+    pub fn advance_local_start(self, epoch: LeaderEpoch, start: Offset) -> LocalBoxFuture<'a, Result<(), ReadError>> {
+        Box::pin(
+            self.wait(Patience::UntilOffline, move |store, id| store.retention.advance_local_start(id, epoch, start.0)),
+        )
     }
 
     /// Empties a tiered log that leads in `epoch`, and continues it after `skipped`. The object store must have all its records,
@@ -38,8 +41,12 @@ impl PartitionLog<'_> {
     ///
     /// # Errors
     /// As [`Self::read_local`].
-    pub async fn skip_uploaded(self, epoch: LeaderEpoch, skipped: Range<Offset>) -> Result<bool, ReadError> {
-        self.wait(Patience::UntilOffline, |store, id| store.replicas.skip_uploaded(id, epoch, skipped)).await
+    pub fn skip_uploaded(
+        self,
+        epoch: LeaderEpoch,
+        skipped: Range<Offset>,
+    ) -> LocalBoxFuture<'a, Result<bool, ReadError>> {
+        Box::pin(self.wait(Patience::UntilOffline, move |store, id| store.replicas.skip_uploaded(id, epoch, skipped)))
     }
 }
 

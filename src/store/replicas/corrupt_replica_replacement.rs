@@ -13,12 +13,13 @@
 //! wrong with the disk.
 
 use crate::partition::{Partition, Phase};
-use crate::replicas::{Replicas, check_follows};
+use crate::replicas::{IsInSync, Replicas, check_follows};
 use crate::types::{ReadError, not_leader, read_failed, store_failed};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_formats::protocol::topic_name::{DAMAGED_SUFFIX, STRAY_SUFFIX};
 use coreline_io::TaskGroup;
+use futures_util::future::LocalBoxFuture;
 use std::rc::Rc;
 
 impl Replicas {
@@ -32,23 +33,25 @@ impl Replicas {
     }
 
     /// See [`crate::LogStore::set_damaged_aside`].
-    pub(crate) async fn set_damaged_aside(
+    pub(crate) fn set_damaged_aside(
         self: &Rc<Self>,
         id: PartitionId,
-        is_in_sync: impl Fn(&str, i32) -> bool + 'static,
-    ) -> Result<(), ReadError> {
-        let Some(partition) = self.common.partitions.get_active(id) else { return Ok(()) };
-        let leader_epoch = partition.spec.borrow().leader_epoch;
-        let this = Rc::clone(self);
-        let setting_aside = async move {
-            let _turn = this.common.turns.turn(id).await;
-            if partition.is_ready() && this.storage.damage.is_given_up(id) {
-                return this.replace_in_use(&partition, leader_epoch, &is_in_sync).await;
-            }
-            this.replace_unloaded(&partition, leader_epoch, &is_in_sync).await
-        };
-        // It must not end halfway, as in `truncate_to`.
-        self.common.rt.spawn(TaskGroup::Replication, "set corrupt files aside", setting_aside).await
+        is_in_sync: IsInSync,
+    ) -> LocalBoxFuture<'_, Result<(), ReadError>> {
+        Box::pin(async move {
+            let Some(partition) = self.common.partitions.get_active(id) else { return Ok(()) };
+            let leader_epoch = partition.spec.borrow().leader_epoch;
+            let this = Rc::clone(self);
+            let setting_aside = async move {
+                let _turn = this.common.turns.turn(id).await;
+                if partition.is_ready() && this.storage.damage.is_given_up(id) {
+                    return this.replace_in_use(&partition, leader_epoch, &is_in_sync).await;
+                }
+                this.replace_unloaded(&partition, leader_epoch, &is_in_sync).await
+            };
+            // It must not end halfway, as in `truncate_to`.
+            self.common.rt.spawn(TaskGroup::Replication, "set corrupt files aside", setting_aside).await
+        })
     }
 
     /// Lets an empty log take the place of one that is given up and not loaded. It must still follow the leader of

@@ -20,6 +20,7 @@ use crate::types::{ReadError, StoreError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_io::{IoErrorKind, TaskGroup};
+use futures_util::future::LocalBoxFuture;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -31,39 +32,47 @@ pub(super) const UNREADABLE: &str = "some of its records cannot be read";
 
 impl Replicas {
     /// See [`crate::LogStore::look_into_failed_read`].
-    pub(crate) async fn look_into_failed_read(
-        self: &Rc<Self>,
-        can_spare: impl Fn(PartitionId) -> bool,
-        is_in_sync: impl Fn(&str, i32) -> bool,
-    ) -> bool {
-        // The check may have taken long.
-        if let Some((partition, _)) = self.find_damage_in_use(|id, _| can_spare(id)).await
-            && can_spare(partition.id)
-        {
-            match self.storage.directories.make_room_for_damaged(&self.storage.files.dir(&partition), is_in_sync).await
+    pub(crate) fn look_into_failed_read<'a>(
+        self: &'a Rc<Self>,
+        can_spare: &'a dyn Fn(PartitionId) -> bool,
+        is_in_sync: &'a dyn Fn(&str, i32) -> bool,
+    ) -> LocalBoxFuture<'a, bool> {
+        Box::pin(async move {
+            // The check may have taken long.
+            if let Some((partition, _)) = self.find_damage_in_use(|id, _| can_spare(id)).await
+                && can_spare(partition.id)
             {
-                Ok(()) if self.common.partitions.get_active(partition.id).is_none() => {}
-                Ok(()) => self.storage.damage.found_damage(partition.id),
-                Err(error) => {
-                    tracing::warn!(partition = %partition.dir_name(), "{UNREADABLE}: {}", error.message);
+                match self
+                    .storage
+                    .directories
+                    .make_room_for_damaged(&self.storage.files.dir(&partition), is_in_sync)
+                    .await
+                {
+                    Ok(()) if self.common.partitions.get_active(partition.id).is_none() => {}
+                    Ok(()) => self.storage.damage.found_damage(partition.id),
+                    Err(error) => {
+                        tracing::warn!(partition = %partition.dir_name(), "{UNREADABLE}: {}", error.message);
+                    }
                 }
             }
-        }
-        self.storage.damage.has_failed_reads()
+            self.storage.damage.has_failed_reads()
+        })
     }
 
     /// See [`crate::LogStore::find_stuck_follower`].
-    pub(crate) async fn find_stuck_follower(
-        self: &Rc<Self>,
-        can_lead: impl Fn(PartitionId) -> bool,
-    ) -> Option<PartitionId> {
-        let now = self.common.rt.now();
-        let is_stuck = |read: &FailedRead| read.stuck_since.is_some_and(|at| now.since(at) >= STUCK_FOR);
-        let (partition, read) = self.find_damage_in_use(|id, read| is_stuck(read) && can_lead(id)).await?;
-        // It is still to be replaced, once the others can spare it.
-        let read = FailedRead { stuck_since: None, ..read };
-        self.storage.damage.put_back(partition.id, read);
-        Some(partition.id)
+    pub(crate) fn find_stuck_follower<'a>(
+        self: &'a Rc<Self>,
+        can_lead: &'a dyn Fn(PartitionId) -> bool,
+    ) -> LocalBoxFuture<'a, Option<PartitionId>> {
+        Box::pin(async move {
+            let now = self.common.rt.now();
+            let is_stuck = |read: &FailedRead| read.stuck_since.is_some_and(|at| now.since(at) >= STUCK_FOR);
+            let (partition, read) = self.find_damage_in_use(|id, read| is_stuck(read) && can_lead(id)).await?;
+            // It is still to be replaced, once the others can spare it.
+            let read = FailedRead { stuck_since: None, ..read };
+            self.storage.damage.put_back(partition.id, read);
+            Some(partition.id)
+        })
     }
 
     /// Removes one failed read that is a minute old and `is_wanted`, and reads its segment. Returns it if that is

@@ -52,6 +52,9 @@ pub struct Diverged {
     pub end: Offset,
 }
 
+/// Returns true for a topic and partition index of which this broker has all records.
+pub(crate) type IsInSync = Box<dyn Fn(&str, i32) -> bool>;
+
 /// What leaders and followers do with their logs besides appends and reads.
 pub(crate) struct Replicas {
     common: Rc<Common>,

@@ -12,11 +12,12 @@
 
 use crate::partition::Partition;
 use crate::replicas::log_start::OldFiles;
-use crate::replicas::{Replicas, check_follows};
+use crate::replicas::{IsInSync, Replicas, check_follows};
 use crate::types::{ReadError, not_leader, read_failed};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::compaction::{CleanerCheckpoint, FollowerLog};
 use coreline_io::TaskGroup;
+use futures_util::future::LocalBoxFuture;
 use std::rc::Rc;
 
 impl Replicas {
@@ -57,33 +58,38 @@ impl Replicas {
     }
 
     /// See [`crate::PartitionLog::begin_again`].
-    pub(crate) async fn begin_again(
+    pub(crate) fn begin_again(
         self: &Rc<Self>,
         id: PartitionId,
         leader_epoch: LeaderEpoch,
         keeps_files: bool,
-        is_in_sync: impl Fn(&str, i32) -> bool + 'static,
-    ) -> Result<(), ReadError> {
-        let (this, partition) = (Rc::clone(self), self.loader.loaded(id).await?);
-        // It must not end halfway, as in `truncate_to`.
-        let emptying = async move {
-            let _turn = this.common.turns.turn(id).await;
-            this.loader.load(&partition).await?;
-            this.loader.remove_refused(&partition).await.map_err(read_failed)?;
-            if keeps_files {
-                this.storage.directories.make_room_for_damaged(&this.storage.files.dir(&partition), is_in_sync).await?;
-            }
-            let old_files = if keeps_files { OldFiles::SetAside } else { OldFiles::Remove };
-            let aside = this.empty_log(&partition, old_files, || check_follows(&partition, leader_epoch)).await?;
-            tracing::warn!(
-                partition = %partition.dir_name(),
-                "the leader has removed tombstones or transaction markers that this replica never received; fetching all \
-                 records again{}",
-                aside.map(|aside| format!(". The old files are kept in {}", aside.display())).unwrap_or_default()
-            );
-            Ok(())
-        };
-        self.common.rt.spawn(TaskGroup::Replication, "begin a log again", emptying).await
+        is_in_sync: IsInSync,
+    ) -> LocalBoxFuture<'_, Result<(), ReadError>> {
+        Box::pin(async move {
+            let (this, partition) = (Rc::clone(self), self.loader.loaded(id).await?);
+            // It must not end halfway, as in `truncate_to`.
+            let emptying = async move {
+                let _turn = this.common.turns.turn(id).await;
+                this.loader.load(&partition).await?;
+                this.loader.remove_refused(&partition).await.map_err(read_failed)?;
+                if keeps_files {
+                    this.storage
+                        .directories
+                        .make_room_for_damaged(&this.storage.files.dir(&partition), is_in_sync)
+                        .await?;
+                }
+                let old_files = if keeps_files { OldFiles::SetAside } else { OldFiles::Remove };
+                let aside = this.empty_log(&partition, old_files, || check_follows(&partition, leader_epoch)).await?;
+                tracing::warn!(
+                    partition = %partition.dir_name(),
+                    "the leader has removed tombstones or transaction markers that this replica never received; fetching all \
+                     records again{}",
+                    aside.map(|aside| format!(". The old files are kept in {}", aside.display())).unwrap_or_default()
+                );
+                Ok(())
+            };
+            self.common.rt.spawn(TaskGroup::Replication, "begin a log again", emptying).await
+        })
     }
 
     /// See [`RemovedTombstones::continue_log`]. The caller holds the segments lock.
