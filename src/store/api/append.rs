@@ -107,7 +107,9 @@ impl PartitionLog<'_> {
         producer: (ProducerId, ProducerEpoch),
         guard: Option<VerificationGuard>,
     ) -> Result<(), ErrorCode> {
-        self.store_for_appends().map_or(Ok(()), |(store, _)| store.appender.check_txn_batch(self.id, producer, guard))
+        let Some((store, _)) = self.store_for_appends() else { return Ok(()) };
+        let (producer_id, producer_epoch) = producer;
+        store.appender.check_txn_batch(self.id, producer_id, producer_epoch, guard)
     }
 
     /// Announces that the next append to a partition is that of a light client. It is committed before those of others, and

@@ -24,29 +24,29 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// How the registry of the node answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Registry {
+pub(super) enum RegistryStatus {
     /// This core knows everything that was registered before the question.
-    Answers,
+    UpToDate,
     /// It does not answer in time: nobody knows whether an id is registered.
-    IsSilent,
+    TimedOut,
     /// It has answered a moment ago, but that was about other ids.
-    IsNotAsked,
+    NotQueried,
 }
 
 /// The last wait of a topic that has found no new schema.
 #[derive(Debug)]
 struct Miss {
     until: Monotonic,
-    registry: Registry,
+    registry: RegistryStatus,
     /// What is not registered.
     ids: Vec<Identifier>,
 }
 
 impl Miss {
     /// Returns what the registry would say about ids, as far as is known from the last time.
-    fn answer(&self, ids: &[Identifier]) -> Registry {
+    fn answer(&self, ids: &[Identifier]) -> RegistryStatus {
         let are_known = ids.iter().all(|id| self.ids.contains(id));
-        if self.registry == Registry::Answers && !are_known { Registry::IsNotAsked } else { self.registry }
+        if self.registry == RegistryStatus::UpToDate && !are_known { RegistryStatus::NotQueried } else { self.registry }
     }
 }
 
@@ -80,7 +80,7 @@ impl RegisteredSchemas {
     /// Waits until this core knows all schemas that were registered before the call, or until that takes too long. Does
     /// not wait if that has found no new schema for the topic a moment ago. `ids` are those that this core does not
     /// know.
-    pub(super) async fn refresh(&self, clock: &Runtime, topic: TopicId, ids: &[Identifier]) -> Registry {
+    pub(super) async fn refresh(&self, clock: &Runtime, topic: TopicId, ids: &[Identifier]) -> RegistryStatus {
         let now = clock.now();
         let known =
             self.misses.borrow().get(&topic).filter(|misses| now < misses.until).map(|misses| misses.answer(ids));
@@ -88,14 +88,15 @@ impl RegisteredSchemas {
             return registry;
         }
         match select(pin!(self.known.refreshed()), pin!(clock.sleep(WAIT_MAX))).await {
-            Either::Left((true, _)) => Registry::Answers,
-            Either::Left((false, _)) | Either::Right(_) => Registry::IsSilent,
+            Either::Left((true, _)) => RegistryStatus::UpToDate,
+            Either::Left((false, _)) | Either::Right(_) => RegistryStatus::TimedOut,
         }
     }
 
     /// Records that a wait has found no new schema: the topic has none with these ids.
-    pub(super) fn record_miss(&self, clock: &Runtime, topic: TopicId, registry: Registry, ids: &[Identifier]) {
-        let (now, mut misses) = (clock.now(), self.misses.borrow_mut());
+    pub(super) fn record_miss(&self, clock: &Runtime, topic: TopicId, registry: RegistryStatus, ids: &[Identifier]) {
+        let now = clock.now();
+        let mut misses = self.misses.borrow_mut();
         misses.retain(|_, known| now < known.until);
         let misses = misses.entry(topic).or_insert_with(|| Miss { until: now.plus(PAUSE), registry, ids: Vec::new() });
         if misses.registry == registry {

@@ -56,7 +56,8 @@ impl Appender {
     fn repeat_markers(self: &Rc<Self>, markers: &[TxnMarker], origin: AppendOrigin) {
         let Some(after) = self.common.options.markers_again else { return };
         let again: Vec<TxnMarker> = markers.iter().copied().filter(|marker| marker.v2).collect();
-        let (this, rt) = (Rc::downgrade(self), self.common.rt.clone());
+        let this = Rc::downgrade(self);
+        let rt = self.common.rt.clone();
         drop(self.common.rt.spawn(TaskGroup::Requests, "markers again", async move {
             rt.sleep(after).await;
             if let Some(this) = this.upgrade() {
@@ -90,11 +91,12 @@ impl Appender {
     pub(crate) fn check_txn_batch(
         &self,
         id: PartitionId,
-        producer: (ProducerId, ProducerEpoch),
+        producer_id: ProducerId,
+        producer_epoch: ProducerEpoch,
         guard: Option<VerificationGuard>,
     ) -> Result<(), ErrorCode> {
-        let partition = self.common.partitions.get_active(id);
-        let checked = partition.and_then(|p| p.with(|log| log.producers.check_without_sequence(producer, guard)));
+        let Some(partition) = self.common.partitions.get_active(id) else { return Ok(()) };
+        let checked = partition.with(|log| log.producers.check_without_sequence(producer_id, producer_epoch, guard));
         checked.unwrap_or(Ok(())).map_err(|refused| refused.code)
     }
 }

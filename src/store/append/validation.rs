@@ -13,7 +13,7 @@
 //! shard's memory for requests.
 
 use crate::append::Appender;
-use crate::append::registered_schemas::{Registry, WAIT_MAX};
+use crate::append::registered_schemas::{RegistryStatus, WAIT_MAX};
 use crate::partition::Partition;
 use crate::partition::pending_appends::{AnswerSender, Outcome, Payload, QueuedAppend};
 use crate::types::{AppendError, AppendOrigin, PartitionSpec, TxnAppend};
@@ -22,7 +22,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::append_validation::{Accepted, Intake, Refused, Unregistered};
 use coreline_formats::log::schema_ids::SchemaIds;
-use coreline_io::{Monotonic, TaskGroup};
+use coreline_io::TaskGroup;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -53,15 +53,15 @@ impl Appender {
         let (records, txn) = match payload {
             Payload::Batch(records, txn) => (records, txn),
             Payload::Marker(marker) => {
-                let (payload, entered) = (Payload::Marker(marker), Monotonic::default());
-                return self.append_in_turn(&partition, Ok(QueuedAppend { payload, origin, entered, sender }));
+                return self.append_in_turn(&partition, Ok(QueuedAppend::new(Payload::Marker(marker), origin, sender)));
             }
             Payload::Mirrored(batches) => {
-                let (payload, entered) = (Payload::Mirrored(batches), Monotonic::default());
-                return self.append_in_turn(&partition, Ok(QueuedAppend { payload, origin, entered, sender }));
+                let append = QueuedAppend::new(Payload::Mirrored(batches), origin, sender);
+                return self.append_in_turn(&partition, Ok(append));
             }
         };
-        let (now_ms, own) = (origin.now_ms, txn.by_coordinator);
+        let now_ms = origin.now_ms;
+        let own = txn.by_coordinator;
         let checked = self.check_at_once(intake_of(&partition.spec.borrow(), now_ms, own), records);
         let checked = match checked {
             Ok(result) if !has_unknown_schemas(&result) => {
@@ -140,15 +140,15 @@ impl Appender {
         };
         let Err(Refused { unregistered: Some(Unregistered { ids, .. }), .. }) = &result else { return result };
         let why = match registry {
-            Registry::Answers => {
+            RegistryStatus::UpToDate => {
                 self.schemas.record_miss(&self.common.rt, topic, registry, ids);
                 return result;
             }
-            Registry::IsSilent => {
+            RegistryStatus::TimedOut => {
                 self.schemas.record_miss(&self.common.rt, topic, registry, ids);
                 format!("did not respond within {} ms", WAIT_MAX.as_millis())
             }
-            Registry::IsNotAsked => "was queried for other schemas too recently".to_owned(),
+            RegistryStatus::NotQueried => "was queried for other schemas too recently".to_owned(),
         };
         let topic = rules.spec.topic_name();
         let why = format!(
@@ -188,10 +188,7 @@ fn has_unknown_schemas(result: &Result<Accepted, Refused>) -> bool {
 
 fn outcome(result: Result<Accepted, Refused>, txn: TxnAppend, origin: AppendOrigin, sender: AnswerSender) -> Outcome {
     match result {
-        Ok(accepted) => {
-            let (payload, entered) = (Payload::Batch(accepted, txn), Monotonic::default());
-            Ok(QueuedAppend { payload, origin, entered, sender })
-        }
+        Ok(accepted) => Ok(QueuedAppend::new(Payload::Batch(accepted, txn), origin, sender)),
         Err(Refused { code, message, record_errors, .. }) => {
             Err((AppendError { code, message, record_errors }, sender))
         }

@@ -18,7 +18,8 @@ impl Committer {
             sender.send(Err(AppendError::stopping()));
             return;
         }
-        let (mut sender, mut offer) = (Some(sender), None);
+        let mut sender = Some(sender);
+        let mut offer = None;
         let result = {
             // Without a clone: shards share the topic's name, and all of them would write to its counter.
             let spec = partition.spec.borrow();
@@ -76,7 +77,7 @@ impl Committer {
                     });
                     let records = done.end - done.appended.base_offset.0;
                     self.common.counters.count_appended(partition.id.topic, bytes, records);
-                    self.gathered(bytes);
+                    self.count_for_next_group(bytes);
                     self.storage.space.appended(bytes);
                 }
                 self.common.activity.was_used(partition.id, done.added.unwrap_or(0), 0);

@@ -8,7 +8,7 @@
 //! bytes of both paths, which `scripts/bench/flushes` counts.
 
 use crate::commit::Committer;
-use crate::commit::fair_share::{AtDevice, Share};
+use crate::commit::fair_share::{HeavyWrite, WindowTurn};
 use crate::flush_queue::queue::Limit;
 use crate::lifecycle::DISK_FULL_CODE;
 use crate::partition::{Lane, Log, Partition};
@@ -41,23 +41,22 @@ impl Committer {
                 && partition.with(|log| is_in_use(log) && log.lacks_only_batches()) == Some(true)
     }
 
-    /// Commits waiting batches of a partition in its segment: all of them, or one write of a share. The flag tells whether they
-    /// have waited for it.
-    pub(super) fn start_direct(self: &Rc<Self>, partition: Rc<Partition>, share: Option<(Share, bool)>) {
-        let bytes_max = share.map_or(usize::MAX, |(share, _)| share.write_bytes());
+    /// Commits waiting batches of a partition in its segment: all of them, or as many as a `turn` allows.
+    pub(super) fn start_direct(self: &Rc<Self>, partition: Rc<Partition>, turn: Option<WindowTurn>) {
+        let bytes_max = turn.map_or(usize::MAX, |turn| turn.share.write_bytes());
         let submitted = partition.with(|log| (log.submit_directly(bytes_max), log.end(), log.lacks_only_batches()));
         let Some(((end, bytes), log_end, begins_at_once)) = submitted else { return };
         partition.has_light_batches.set(false);
         // A write that waits for a flush or for other files must not block the window meanwhile.
-        let at_device = share.filter(|_| begins_at_once).map(|(share, has_waited)| {
+        let heavy_write = turn.filter(|_| begins_at_once).map(|WindowTurn { share, has_waited }| {
             self.queue.direct_bytes.set(self.queue.direct_bytes.get() + bytes);
-            self.at_device(share, bytes, has_waited || end < log_end)
+            self.begin_heavy_write(share, bytes, has_waited || end < log_end)
         });
         self.common.counters.count(|s| s.direct_writes += 1);
         self.storage.states.needs_checkpoint(&partition);
         let this = self.clone();
         drop(self.common.rt.spawn(TaskGroup::Replication, "direct write", async move {
-            this.direct(&partition, end, bytes, at_device).await;
+            this.direct(&partition, end, bytes, heavy_write).await;
         }));
     }
 
@@ -83,19 +82,26 @@ impl Committer {
     }
 
     /// Writes a partition's batches below `end` directly to its segment, then answers the appends.
-    async fn direct(self: &Rc<Self>, partition: &Rc<Partition>, end: i64, bytes: usize, at_device: Option<AtDevice>) {
+    async fn direct(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        end: i64,
+        bytes: usize,
+        heavy_write: Option<HeavyWrite>,
+    ) {
         let (sync, committed) = {
             let spec = partition.spec.borrow().clone();
             partition.with(|log| (log.needs_sync(&spec, end), log.ends().committed.0)).unwrap_or((true, end))
         };
-        let (began, _timed) = (self.common.rt.now(), self.write_times.begin(|| self.common.rt.now().since_start()));
+        let began = self.common.rt.now();
+        let _timed = self.write_times.begin(|| self.common.rt.now().since_start());
         let result = self.storage.segments.write_out(partition, Limit::To(end), sync).await;
-        let (done, partitions, bytes_written) = (self.common.rt.now(), 1, bytes as u64);
-        let times = CommitTimes { began, done, partitions, bytes: bytes_written, ..CommitTimes::default() };
-        if let Some(at_device) = at_device {
+        let done = self.common.rt.now();
+        let times = CommitTimes { began, done, partitions: 1, bytes: bytes as u64, ..CommitTimes::default() };
+        if let Some(heavy_write) = heavy_write {
             self.queue.direct_bytes.set(self.queue.direct_bytes.get() - bytes);
             if sync && result.is_ok() {
-                at_device.synced(began, done);
+                heavy_write.synced(began, done);
             }
         }
         let progress = match result {
@@ -110,7 +116,7 @@ impl Committer {
             }
             Err(error) if error.kind == IoErrorKind::StorageFull => {
                 self.common.lifecycle.space_ran_out("segment", &error);
-                partition.with(|log| log.direct_failed(end, times, (DISK_FULL_CODE, &error.to_string())))
+                partition.with(|log| log.direct_failed(end, times, DISK_FULL_CODE, &error.to_string()))
             }
             Err(_) => None,
         };

@@ -57,6 +57,11 @@ impl Erasures {
     fn is_requested(&self) -> bool {
         self.requested.get() > self.done.get()
     }
+
+    fn assert_invariants(&self) {
+        let latest = self.done.get().max(self.requested.get()).max(self.deleted.get());
+        assert!(latest <= self.caused.get(), "cause {latest} of {}", self.caused.get());
+    }
 }
 
 impl Committer {
@@ -144,6 +149,7 @@ impl Committer {
                 }
                 done.set(covers);
             }
+            self.erasures.assert_invariants();
             if caused.get() == done.get() {
                 return;
             }

@@ -34,29 +34,37 @@ impl Share {
     }
 }
 
+/// The turn of a direct write in the window of heavy clients.
+#[derive(Clone, Copy)]
+pub(super) struct WindowTurn {
+    pub(super) share: Share,
+    /// The batches have waited for room in the window.
+    pub(super) has_waited: bool,
+}
+
 /// A write of heavy clients. It counts as being at the device until this is dropped.
 #[derive(Debug)]
-pub(super) struct AtDevice {
+pub(super) struct HeavyWrite {
     disk: SharedDisk,
     phase: Phase,
     bytes: usize,
     /// The bytes at the device when it began. `None` if the window has not limited it, so that it says nothing about the window.
-    beside: Option<usize>,
+    bytes_at_start: Option<usize>,
 }
 
-impl AtDevice {
+impl HeavyWrite {
     /// Tells the model that the write was made durable between 2 times.
     pub(super) fn synced(mut self, began: Monotonic, done: Monotonic) {
         let bytes = std::mem::take(&mut self.bytes);
         let at_end = self.disk.write_ends(bytes);
-        if let Some(at_start) = self.beside {
+        if let Some(at_start) = self.bytes_at_start {
             let bytes_at_device = usize::midpoint(at_start, at_end);
             self.disk.observe(Write { phase: self.phase, bytes, bytes_at_device, took: done.since(began) });
         }
     }
 }
 
-impl Drop for AtDevice {
+impl Drop for HeavyWrite {
     fn drop(&mut self) {
         if self.bytes > 0 {
             self.disk.write_ends(self.bytes);
@@ -86,10 +94,10 @@ impl Committer {
     }
 
     /// Counts a write of heavy clients. `is_limited`: it would have been larger or earlier without the window.
-    pub(super) fn at_device(&self, share: Share, bytes: usize, is_limited: bool) -> AtDevice {
+    pub(super) fn begin_heavy_write(&self, share: Share, bytes: usize, is_limited: bool) -> HeavyWrite {
         let disk = self.common.options.disk.clone();
-        let beside = disk.write_begins(bytes);
-        AtDevice { disk, phase: share.phase, bytes, beside: is_limited.then_some(beside) }
+        let bytes_at_start = disk.write_begins(bytes);
+        HeavyWrite { disk, phase: share.phase, bytes, bytes_at_start: is_limited.then_some(bytes_at_start) }
     }
 
     /// Returns true if heavy clients must wait for flushes. Otherwise they would fill the journal, and all clients would wait.
@@ -112,7 +120,8 @@ impl Committer {
     /// with `have_waited`.
     pub(super) fn start_queued_direct(self: &Rc<Self>, have_waited: bool) {
         while self.common.lifecycle.is_running() {
-            let (share, busy) = (self.share(), self.queue.direct_bytes.get());
+            let share = self.share();
+            let busy = self.queue.direct_bytes.get();
             let fits = |partition: &mut Rc<Partition>| {
                 let Some(share) = share else { return true };
                 busy + partition.with(|log| log.bytes_to_submit()).unwrap_or(0).min(share.write_bytes()) <= share.window
@@ -122,7 +131,9 @@ impl Committer {
             // Meanwhile the log may have been truncated, held, or joined with others.
             match partition.with(|log| if log.is_idle() { log.bytes_to_submit() } else { 0 }) {
                 None | Some(0) => self.queue_commit(&partition),
-                Some(_) => self.start_direct(partition, share.map(|share| (share, have_waited))),
+                Some(_) => {
+                    self.start_direct(partition, share.map(|share| WindowTurn { share, has_waited: have_waited }))
+                }
             }
         }
     }

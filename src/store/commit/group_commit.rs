@@ -72,10 +72,11 @@ impl Committer {
 
     /// Starts to [preallocate](crate::journal::Journal::preallocate) the journal in the background.
     pub(crate) fn preallocate_journal(self: &Rc<Self>) {
-        let (this, other) = (Rc::clone(self), Rc::clone(self));
+        let this = Rc::clone(self);
+        let in_callback = Rc::clone(self);
         drop(self.common.rt.spawn(TaskGroup::Background, "journal preallocation", async move {
             if let Err(error) =
-                this.storage.journal.preallocate(&this.common.lifecycle, move |e| other.fill_failed(&e)).await
+                this.storage.journal.preallocate(&this.common.lifecycle, move |e| in_callback.fill_failed(&e)).await
             {
                 this.fill_failed(&error);
             }
@@ -196,13 +197,13 @@ impl Committer {
     }
 
     pub(crate) fn has_work(&self) -> bool {
-        let writer = &self.queue;
-        !writer.light.borrow().is_empty()
-            || !writer.control.borrow().is_empty()
-            || !writer.joined.is_empty()
-            || writer.wants_new_lap.get()
-            || writer.notes_are_due.get()
-            || !writer.heavy.borrow().is_empty() && !self.holds_back_heavy()
+        let queue = &self.queue;
+        !queue.light.borrow().is_empty()
+            || !queue.control.borrow().is_empty()
+            || !queue.joined.is_empty()
+            || queue.wants_new_lap.get()
+            || queue.notes_are_due.get()
+            || !queue.heavy.borrow().is_empty() && !self.holds_back_heavy()
     }
 
     async fn wait_for_work(&self) {
@@ -242,8 +243,8 @@ impl Committer {
             && !self.common.lifecycle.disk_is_full()
             && !self.holds_up_flushes(&[])
         {
-            let (changed, progress) =
-                (self.storage.journal.changed().notified(), self.common.lifecycle.next_progress());
+            let changed = self.storage.journal.changed().notified();
+            let progress = self.common.lifecycle.next_progress();
             self.storage.flush_queue.start_pass(|last| self.storage.journal.live_after(last));
             select(pin!(changed), pin!(progress)).await;
         }
@@ -367,10 +368,11 @@ impl Committer {
         }
         let (lap, sequence) = self.storage.journal.next_frame();
         let frame = frame.finish(lap, sequence);
-        let (began, len) = (self.common.rt.now(), frame.bytes.len() as u64);
-        let at_device = limited_by.map(|share| self.at_device(share, frame.bytes.len(), true));
+        let began = self.common.rt.now();
+        let len = frame.bytes.len() as u64;
+        let heavy_write = limited_by.map(|share| self.begin_heavy_write(share, frame.bytes.len(), true));
         let written = self.storage.flush_queue.write_frame(&frame.bytes, sync).await;
-        self.queue.keep(frame);
+        self.queue.recycle(frame);
         let times = CommitTimes {
             began,
             done: self.common.rt.now(),
@@ -379,8 +381,8 @@ impl Committer {
             bytes: len,
             ..CommitTimes::default()
         };
-        if let Some(at_device) = at_device.filter(|_| sync && written.is_ok()) {
-            at_device.synced(times.began, times.done);
+        if let Some(heavy_write) = heavy_write.filter(|_| sync && written.is_ok()) {
+            heavy_write.synced(times.began, times.done);
         }
         let group = Group { frame: FrameBuilder::default(), members, control, sync, limited_by, times };
         if let Err(error) = written {

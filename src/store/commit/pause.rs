@@ -7,7 +7,7 @@ use std::pin::pin;
 
 impl Committer {
     /// Counts an append for the next group.
-    pub(super) fn gathered(&self, bytes: usize) {
+    pub(super) fn count_for_next_group(&self, bytes: usize) {
         if self.queue.pace.borrow_mut().appended(bytes) {
             self.queue.pause_ends.notify_all();
         }

@@ -65,7 +65,7 @@ impl CommitQueue {
     }
 
     /// Keeps the memory of a frame for the next one.
-    pub(super) fn keep(&self, frame: EncodedFrame) {
+    pub(super) fn recycle(&self, frame: EncodedFrame) {
         if let Some(memory) = frame.into_memory().filter(|memory| memory.capacity() <= FRAME_MEMORY_MAX) {
             self.frame_memory.replace(memory);
         }

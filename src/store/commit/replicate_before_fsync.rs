@@ -20,7 +20,7 @@ impl Committer {
         self.on_offer.get_or_init(|| hook);
     }
 
-    /// Offers all batches of a leader's log. Returns the news for the hook, if there is any.
+    /// Offers all batches of a leader's log. Returns what to announce, if anything.
     pub(super) fn offer(&self, log: &mut Log, is_light: bool) -> Option<Offer> {
         let end = log.end();
         let replica = log.replica.as_mut().filter(|_| self.on_offer.get().is_some())?;
@@ -39,7 +39,7 @@ impl Committer {
     }
 }
 
-/// Returns the error for an append, and the news for the hook, if a log has retracted batches in this leader epoch.
+/// Returns the error for an append, and what to announce, if a log has retracted batches in this leader epoch.
 pub(super) fn refusal_after_retraction(log: &Log, epoch: LeaderEpoch) -> Option<(AppendError, Offer)> {
     log.replica.as_ref().filter(|replica| replica.has_retracted())?;
     let message = "an earlier write failed for lack of disk space; the partition is waiting for a new leader epoch";

@@ -12,7 +12,7 @@ use coreline_formats::log::producer_state::{Check, ProducerError};
 use coreline_formats::log::txn_marker::{EndTxnMarker, build_marker, read_marker};
 
 /// The result of an append.
-pub(crate) struct Done {
+pub(crate) struct LogAppendInfo {
     pub(crate) appended: Appended,
     /// The offset after the last record; for a duplicate, after that of the original batch.
     pub(crate) end: i64,
@@ -42,14 +42,17 @@ impl Log {
         origin: &AppendOrigin,
         txn: TxnAppend,
         resumes: bool,
-    ) -> Result<Done, AppendError> {
+    ) -> Result<LogAppendInfo, AppendError> {
         let Accepted { mut header, mut batch } = accepted;
         let stamp = stamp_of(&spec.config, origin);
         let log_start_offset = Offset(self.log_start);
         if let Check::Duplicate(original) = self.producers.check(&header, txn.guard, resumes).map_err(refused)? {
-            let (base_offset, log_append_time_ms) = (original.first_offset(), original.timestamp);
-            let appended = Appended { base_offset, log_append_time_ms, log_start_offset };
-            return Ok(Done { appended, end: original.last_offset.0 + 1, added: None });
+            let appended = Appended {
+                base_offset: original.first_offset(),
+                log_append_time_ms: original.timestamp,
+                log_start_offset,
+            };
+            return Ok(LogAppendInfo { appended, end: original.last_offset.0 + 1, added: None });
         }
         header.base_offset = Offset(self.log_end);
         header.partition_leader_epoch = spec.leader_epoch;
@@ -59,7 +62,7 @@ impl Log {
         self.add_batch(&spec.config, &header, batch.freeze(), origin.now_ms);
         let appended =
             Appended { base_offset: header.base_offset, log_append_time_ms: stamp.unwrap_or(-1), log_start_offset };
-        Ok(Done { appended, end: self.log_end, added: Some(bytes) })
+        Ok(LogAppendInfo { appended, end: self.log_end, added: Some(bytes) })
     }
 
     /// Appends a transaction marker. As in Kafka, it is appended even if the producer has no open transaction. But a marker that
@@ -69,20 +72,22 @@ impl Log {
         spec: &PartitionSpec,
         marker: &TxnMarker,
         origin: &AppendOrigin,
-    ) -> Result<Done, AppendError> {
+    ) -> Result<LogAppendInfo, AppendError> {
         let end = EndTxnMarker { commit: marker.commit, coordinator_epoch: marker.coordinator_epoch };
         self.producers.check_marker(marker, end).map_err(refused)?;
         self.producers.transaction_ends(marker);
         if let Some(end) = self.end_of_earlier_marker(marker, end) {
-            let (base_offset, log_start_offset) = (Offset(end - 1), Offset(self.log_start));
+            let base_offset = Offset(end - 1);
+            let log_start_offset = Offset(self.log_start);
             let appended = Appended { base_offset, log_append_time_ms: -1, log_start_offset };
-            return Ok(Done { appended, end, added: None });
+            return Ok(LogAppendInfo { appended, end, added: None });
         }
         let first = self.log_end;
         let producer = (marker.producer_id, marker.producer_epoch);
         let bytes = build_marker(producer, end, Offset(first), spec.leader_epoch, origin.now_ms);
         let header = batch::parse_header(&bytes).expect("a batch that was made here has a header");
-        let (stamp, len) = (stamp_of(&spec.config, origin), bytes.len());
+        let stamp = stamp_of(&spec.config, origin);
+        let len = bytes.len();
         self.producers.add_marker(first, marker);
         let mut batch = BytesMut::from(&bytes[..]);
         batch::assign(&mut batch, header.base_offset, header.partition_leader_epoch, stamp);
@@ -92,7 +97,7 @@ impl Log {
             log_append_time_ms: stamp.unwrap_or(-1),
             log_start_offset: Offset(self.log_start),
         };
-        Ok(Done { appended, end: self.log_end, added: Some(len) })
+        Ok(LogAppendInfo { appended, end: self.log_end, added: Some(len) })
     }
 
     /// Returns an offset after the marker that makes this one needless: once all in-sync replicas have committed the log up to
@@ -101,13 +106,12 @@ impl Log {
     /// While the disk or other replicas are slow, a coordinator gets its answer too late, and sends its markers again. If they
     /// were appended, each would be as late as the first, and the transaction would never be complete.
     fn end_of_earlier_marker(&self, marker: &TxnMarker, end: EndTxnMarker) -> Option<i64> {
-        let (id, epoch) = (marker.producer_id, marker.producer_epoch);
-        if !self.producers.states().knows_marker(id, epoch, end) {
+        if !self.producers.states().knows_marker(marker.producer_id, marker.producer_epoch, end) {
             return None;
         }
         // A marker without an end is below the high watermark, or was here when the leader epoch began.
         let end_of_others = || Some(self.high_watermark.max(self.replica.as_ref()?.epoch_start));
-        self.producers.end_of_marker(id).or_else(end_of_others)
+        self.producers.end_of_marker(marker.producer_id).or_else(end_of_others)
     }
 
     /// Adds a complete batch to the log, and updates the leader epochs and the producer state.
@@ -128,7 +132,8 @@ impl Log {
         config: &LogConfig,
         header: &RecordBatchHeader,
         batch: Bytes,
-        (producers_to, committed): (i64, Offset),
+        producers_to: i64,
+        committed: Offset,
     ) {
         let marker = read_marker(header, &batch);
         self.journaled_bytes += batch.len();
@@ -140,7 +145,9 @@ impl Log {
             self.limit_undo(i64::MAX);
         }
         self.producers.committed(header.next_offset().min(committed));
-        (self.committed_end, self.submitted_end, self.high_watermark) = (self.log_end, self.log_end, self.log_end);
+        self.committed_end = self.log_end;
+        self.submitted_end = self.log_end;
+        self.high_watermark = self.log_end;
     }
 
     /// Adds a batch with an assigned offset to the tail and the active segment. Begins a new segment first if one is
@@ -153,7 +160,9 @@ impl Log {
     /// follower  0..=9  10..=19  20..=39, whose records begin at 35
     /// ```
     fn add_to_tail(&mut self, config: &LogConfig, header: &RecordBatchHeader, bytes: Bytes) {
-        let (base, last, len) = (self.log_end, header.last_offset().0, bytes.len() as u64);
+        let base = self.log_end;
+        let last = header.last_offset().0;
+        let len = bytes.len() as u64;
         assert!(base <= header.base_offset.0, "offsets grow");
         if self.epochs.note(header.partition_leader_epoch, header.base_offset) {
             self.files.epochs_outdated();

@@ -79,7 +79,8 @@ impl Log {
     /// Hands the waiting batches below `limit` to a group commit.
     pub(crate) fn submit_to_journal(&mut self, limit: i64) -> Submitted {
         assert_eq!(self.commit, Commit::IDLE);
-        let (base, end) = (self.submitted_end, limit.min(self.log_end));
+        let base = self.submitted_end;
+        let end = limit.min(self.log_end);
         let (range, bytes) = self.tail.between(base, end).expect("what is not committed is resident");
         self.submitted_end = end;
         self.commit = Commit::Journal { in_group: true, joined_end: None };
@@ -119,7 +120,8 @@ impl Log {
         } else {
             self.tail.first_from(self.committed_end, bytes_max).expect("what is not committed is resident")
         };
-        (self.commit, self.submitted_end) = (Commit::Direct, end);
+        self.commit = Commit::Direct;
+        self.submitted_end = end;
         (end, bytes)
     }
 
@@ -141,12 +143,7 @@ impl Log {
 
     /// Records that a direct write up to `end` has failed. Whole pieces that were written and synced are committed, the
     /// rest is removed.
-    pub(crate) fn direct_failed(
-        &mut self,
-        end: i64,
-        times: CommitTimes,
-        (code, message): (ErrorCode, &str),
-    ) -> Progress {
+    pub(crate) fn direct_failed(&mut self, end: i64, times: CommitTimes, code: ErrorCode, message: &str) -> Progress {
         let kept = self.synced_end.clamp(self.committed_end, end);
         let bytes = self.tail.between(self.committed_end, kept).map_or(0, |(_, bytes)| bytes);
         let progress = self.commit_to(kept, bytes, times);

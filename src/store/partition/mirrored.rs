@@ -1,7 +1,7 @@
 //! Appends to a log that mirrors a partition of another cluster.
 
 use super::Log;
-use super::appending::Done;
+use super::appending::LogAppendInfo;
 use crate::types::{AppendError, Appended, MirroredBatches, PartitionSpec};
 use bytes::Bytes;
 use coreline_formats::error_code::ErrorCode;
@@ -15,7 +15,7 @@ impl Log {
         spec: &PartitionSpec,
         mirrored: MirroredBatches,
         now_ms: i64,
-    ) -> Result<Done, AppendError> {
+    ) -> Result<LogAppendInfo, AppendError> {
         let MirroredBatches { after, batches } = mirrored;
         let is_current = |(header, _): &(RecordBatchHeader, Bytes)| header.partition_leader_epoch == spec.leader_epoch;
         if !spec.config.is_mirrored || !batches.iter().all(is_current) {
@@ -35,13 +35,14 @@ impl Log {
         }
         let appended =
             Appended { base_offset: after, log_append_time_ms: -1, log_start_offset: Offset(self.log_start) };
-        Ok(Done { appended, end: self.log_end, added: Some(bytes) })
+        Ok(LogAppendInfo { appended, end: self.log_end, added: Some(bytes) })
     }
 
     /// Acknowledges a marker without appending it, because it would take an offset that belongs to the source of a mirror.
-    pub(crate) fn skip_marker(&self) -> Done {
-        let (base_offset, log_start_offset) = (Offset(self.high_watermark), Offset(self.log_start));
+    pub(crate) fn skip_marker(&self) -> LogAppendInfo {
+        let base_offset = Offset(self.high_watermark);
+        let log_start_offset = Offset(self.log_start);
         let appended = Appended { base_offset, log_append_time_ms: -1, log_start_offset };
-        Done { appended, end: self.high_watermark, added: None }
+        LogAppendInfo { appended, end: self.high_watermark, added: None }
     }
 }

@@ -11,12 +11,13 @@
 //! | `reading` | where a reader finds batches |
 //! | `truncating`, `cleanup` | removal of batches from the end, removal and replacement of old segments |
 //! | `segments`, `tail`, `producers`, `producer_snapshots`, `unsynced`, `replica` | parts of a log that keep their state to themselves |
-//! | `packed`, `only_if_empty`, `seldom` | an idle partition in a few bytes |
+//! | `packed`, `only_if_empty`, `boxed_option` | an idle partition in a few bytes |
 //! | `truncation_lock` | one truncation of a log at a time |
 //! | `prefetch` | many logs into the processor's cache at once |
 //! | `map`, `pending_appends`, `carried_state` | the partitions of a shard; appends that wait for a load; moves between shards |
 
 mod appending;
+mod boxed_option;
 pub(crate) mod carried_state;
 mod cleanup;
 mod committing;
@@ -37,7 +38,6 @@ mod replica;
 mod segment;
 mod segments;
 pub(super) mod segments_lock;
-mod seldom;
 pub(super) mod sequence_gaps;
 mod summaries;
 pub(super) mod tail;
@@ -46,6 +46,7 @@ pub(super) mod truncation_lock;
 mod unsynced;
 
 use crate::types::{Appended, EndOffsets, PartitionSpec};
+use boxed_option::BoxedOption;
 pub(crate) use committing::Submitted;
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_formats::log::compaction::CleanerCheckpoint;
@@ -62,12 +63,11 @@ use pending_appends::{AnswerSender, PendingAppends, QueuedAppend};
 use producer_snapshots::ProducerSnapshots;
 use producers::Producers;
 pub(crate) use readable_range::Progress;
-pub(crate) use reading::{ColdRead, ReadPlan};
+pub(crate) use reading::{ColdRead, GrowingIndex, ReadPlan};
 use replica::Replica;
 pub(crate) use segment::{Segment, TxnFile};
 use segments::Segments;
 use segments_lock::SegmentsLock;
-use seldom::Seldom;
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -87,9 +87,9 @@ pub(super) struct Partition {
     /// Notified when the phase changes, a commit or flush ends, or the segments become free.
     pub(super) changed: Notify,
     /// Why the last load failed.
-    pub(super) load_error: Seldom<String>,
+    pub(super) load_error: BoxedOption<String>,
     /// Set while a producer has a gap, and once this process has seen the topic return from the trash.
-    pub(super) sequence_gaps: Seldom<sequence_gaps::SequenceGaps>,
+    pub(super) sequence_gaps: BoxedOption<sequence_gaps::SequenceGaps>,
     /// While the partition is not loaded, none of its records expire before this time (wall clock, milliseconds).
     pub(super) retention_due_ms: Cell<i64>,
     /// True while the partition is in the flusher's queue.
@@ -144,8 +144,8 @@ impl Partition {
             phase: RefCell::new(Phase::Unloaded),
             pending_appends: PendingAppends::default(),
             changed: Notify::default(),
-            load_error: Seldom::default(),
-            sequence_gaps: Seldom::default(),
+            load_error: BoxedOption::default(),
+            sequence_gaps: BoxedOption::default(),
             retention_due_ms: Cell::new(i64::MIN),
             flush_queued: Cell::new(false),
             lane: Cell::new(None),

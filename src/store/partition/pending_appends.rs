@@ -1,7 +1,7 @@
 //! Appends that are not in the log yet. They wait until the log is loaded, until a helper thread has validated or
 //! recompressed their records, or for earlier appends that do.
 
-use super::seldom::Seldom;
+use super::boxed_option::BoxedOption;
 use crate::types::{
     AppendError, AppendOrigin, Appended, CommitTimes, MirroredBatches, TxnAppend, TxnMarker, UntilCommitted,
 };
@@ -62,6 +62,12 @@ pub(crate) struct QueuedAppend {
     pub(crate) sender: AnswerSender,
 }
 
+impl QueuedAppend {
+    pub(crate) fn new(payload: Payload<Accepted>, origin: AppendOrigin, sender: AnswerSender) -> Self {
+        Self { payload, origin, entered: Monotonic::default(), sender }
+    }
+}
+
 /// A validated append, or the error of a refused one and where to send it.
 pub(crate) type Outcome = Result<QueuedAppend, (AppendError, AnswerSender)>;
 /// An append's place in the queue; empty while a helper thread validates the append.
@@ -69,7 +75,7 @@ pub(crate) type Place = Rc<RefCell<Option<Outcome>>>;
 
 /// Appends of a partition that a helper thread validates, and the appends that arrived after them.
 #[derive(Debug, Default)]
-pub(crate) struct PendingAppends(Seldom<VecDeque<Place>>);
+pub(crate) struct PendingAppends(BoxedOption<VecDeque<Place>>);
 
 impl PendingAppends {
     pub(crate) fn is_empty(&self) -> bool {

@@ -42,7 +42,8 @@ impl Producers {
     }
 
     pub(super) fn take_over(&mut self, states: ProducerStates, verifications: Verifications) {
-        (self.states, self.verifications) = (states, verifications);
+        self.states = states;
+        self.verifications = verifications;
     }
 
     pub(crate) fn states(&self) -> &ProducerStates {
@@ -82,7 +83,8 @@ impl Producers {
     /// Checks the transaction of a batch without sequence numbers, as coordinators write them.
     pub(crate) fn check_without_sequence(
         &self,
-        (producer_id, producer_epoch): (ProducerId, ProducerEpoch),
+        producer_id: ProducerId,
+        producer_epoch: ProducerEpoch,
         guard: Option<VerificationGuard>,
     ) -> Result<(), ProducerError> {
         let header = RecordBatchHeader {

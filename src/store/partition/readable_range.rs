@@ -121,7 +121,8 @@ impl Log {
     /// | `Leader` | `Leader` | appends go on waiting: their batches keep the old epoch |
     /// | any | `Follower` | appends that wait are refused; their batches stay until the new leader says otherwise |
     pub(crate) fn begin_epoch(&mut self, role: Role, now: Monotonic) -> Progress {
-        let (committed, end) = (self.committed_end, self.log_end);
+        let committed = self.committed_end;
+        let end = self.log_end;
         if role == Role::Alone {
             let Some(mut replica) = self.replica.take() else { return Progress::default() };
             let progress = self.advance_high_watermark(committed);

@@ -14,6 +14,14 @@ pub(crate) enum ReadPlan {
     Wait,
 }
 
+/// An index of a segment that is not sealed.
+pub(crate) struct GrowingIndex {
+    /// The valid bytes of its file.
+    pub(crate) written: u64,
+    /// The entries that are not in the file yet.
+    pub(crate) pending: Vec<u8>,
+}
+
 /// A read from one segment.
 pub(crate) struct ColdRead {
     /// The result, without its records.
@@ -27,9 +35,8 @@ pub(crate) struct ColdRead {
     pub(crate) resident_bytes: u64,
     /// The size of the earlier segments.
     pub(crate) bytes_before: u64,
-    /// For a growing segment: the valid bytes of its offset index file, and the entries that are not in the file yet.
-    /// `None` for a sealed segment.
-    pub(crate) growing: Option<(u64, Vec<u8>)>,
+    /// The offset index of a growing segment; `None` for a sealed one.
+    pub(crate) growing: Option<GrowingIndex>,
     /// The reader may see offsets below this one.
     pub(crate) limit: i64,
     pub(crate) generation: u64,
@@ -88,7 +95,9 @@ impl Log {
             end_offset: following.map_or(self.end(), |following| following.base),
             resident_bytes,
             bytes_before: self.segments.bytes_before(segment.base),
-            growing: segment.index().map(|i| (i.offsets.written, i.offsets.pending.clone())),
+            growing: segment
+                .index()
+                .map(|i| GrowingIndex { written: i.offsets.written, pending: i.offsets.pending.clone() }),
             limit: limit.0,
             generation: self.segments.generation(),
         }))
@@ -96,7 +105,8 @@ impl Log {
 
     /// Reads from batch `from` of the tail on, up to offset `limit`.
     fn read_tail(&self, request: &ReadRequest, from: usize, limit: i64, mut result: ReadResult) -> ReadPlan {
-        let (mut end, mut left_out) = (request.offset.0, 0);
+        let mut end = request.offset.0;
+        let mut left_out = 0;
         let gathered = self.tail.gather(from, |b, taken| {
             let first = taken == 0 && request.at_least_one;
             let take = b.last < limit && (first || taken + b.len as usize <= request.max_bytes);
@@ -107,6 +117,7 @@ impl Log {
             }
             take
         });
+        debug_assert!(end <= limit, "a read up to offset {limit} ends at {end}");
         result.behind = self.tail.get(from).is_some_and(|first| self.is_behind(first.base, limit));
         result.available = gathered.bytes + left_out;
         result.records = gathered.parts;

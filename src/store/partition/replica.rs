@@ -63,8 +63,12 @@ impl Replica {
 
     /// Begins a leader epoch at `log_end`. Followers compare their logs again before they fetch in it.
     pub(super) fn begin_epoch(&mut self, is_leader: bool, log_end: i64) {
-        (self.is_leader, self.epoch_start, self.followers_begin) = (is_leader, log_end, i64::MAX);
-        (self.unreplicated_end, self.offered_end, self.has_retracted) = (0, 0, false);
+        self.is_leader = is_leader;
+        self.epoch_start = log_end;
+        self.followers_begin = i64::MAX;
+        self.unreplicated_end = 0;
+        self.offered_end = 0;
+        self.has_retracted = false;
     }
 
     /// Lets followers fetch up to `log_end` while the batches are being committed here.

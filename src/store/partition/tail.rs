@@ -40,6 +40,10 @@ impl TailBatch {
         self.at + self.len
     }
 
+    fn span(&self) -> Span {
+        Span { run: self.run, from: self.at, to: self.end_in_run() }
+    }
+
     /// Returns the position in the segment after this batch.
     pub(crate) fn end_position(&self) -> u64 {
         self.position + u64::from(self.len)
@@ -103,6 +107,14 @@ impl RemovedRuns {
         let count = most.min(self.0.len());
         self.0.drain(..count).map(|run| run.memory()).sum()
     }
+}
+
+/// Adjacent bytes of one run.
+#[derive(Clone, Copy)]
+struct Span {
+    run: u64,
+    from: u32,
+    to: u32,
 }
 
 /// Bytes gathered from the tail.
@@ -223,7 +235,7 @@ impl Tail {
     /// so far. Batches that are adjacent in memory become one part.
     pub(super) fn gather(&self, from: usize, mut take: impl FnMut(&TailBatch, usize) -> bool) -> Gathered {
         let mut gathered = Gathered::default();
-        let mut open: Option<(u64, u32, u32)> = None;
+        let mut open: Option<Span> = None;
         for batch in self.batches.range(from.min(self.batches.len())..) {
             if !take(batch, gathered.bytes) {
                 break;
@@ -231,10 +243,10 @@ impl Tail {
             gathered.bytes += batch.len as usize;
             gathered.batches += 1;
             open = Some(match open {
-                Some((run, start, end)) if run == batch.run && end == batch.at => (run, start, batch.end_in_run()),
+                Some(span) if span.run == batch.run && span.to == batch.at => Span { to: batch.end_in_run(), ..span },
                 other => {
                     gathered.parts.extend(other.map(|piece| self.piece(piece)));
-                    (batch.run, batch.at, batch.end_in_run())
+                    batch.span()
                 }
             });
         }
@@ -268,20 +280,20 @@ impl Tail {
     /// Passes the bytes of the batches with these indexes to `put`, in order. Batches that are adjacent in memory are
     /// one piece.
     pub(super) fn pieces(&self, batches: Range<usize>, mut put: impl FnMut(&[u8])) {
-        let mut open: Option<(u64, u32, u32)> = None;
+        let mut open: Option<Span> = None;
         for batch in self.batches.range(batches) {
             open = Some(match open {
-                Some((run, start, end)) if run == batch.run && end == batch.at => (run, start, batch.end_in_run()),
+                Some(span) if span.run == batch.run && span.to == batch.at => Span { to: batch.end_in_run(), ..span },
                 other => {
                     other.into_iter().for_each(|piece| put(self.bytes_of(piece)));
-                    (batch.run, batch.at, batch.end_in_run())
+                    batch.span()
                 }
             });
         }
         open.into_iter().for_each(|piece| put(self.bytes_of(piece)));
     }
 
-    fn bytes_of(&self, (run, from, to): (u64, u32, u32)) -> &[u8] {
+    fn bytes_of(&self, Span { run, from, to }: Span) -> &[u8] {
         let range = from as usize..to as usize;
         match &self.runs[(run - self.first_run) as usize].data {
             RunData::Chunk(chunk) => &chunk.written()[range],
@@ -289,14 +301,15 @@ impl Tail {
         }
     }
 
-    fn piece(&self, (run, from, to): (u64, u32, u32)) -> Bytes {
+    fn piece(&self, Span { run, from, to }: Span) -> Bytes {
         self.runs[(run - self.first_run) as usize].slice(from, to)
     }
 
     /// Returns the `count` bytes of the segment right before batch `index`, if they are in the tail.
     pub(super) fn bytes_before(&self, index: usize, count: usize) -> Option<Vec<Bytes>> {
         let mut parts = Vec::new();
-        let (mut at, mut missing) = (index, count);
+        let mut at = index;
+        let mut missing = count;
         let mut position = self.batches.get(index)?.position;
         while missing > 0 {
             at = at.checked_sub(1)?;
@@ -305,7 +318,7 @@ impl Tail {
                 return None;
             }
             let take = missing.min(batch.len as usize) as u32;
-            parts.push(self.piece((batch.run, batch.end_in_run() - take, batch.end_in_run())));
+            parts.push(self.piece(Span { from: batch.end_in_run() - take, ..batch.span() }));
             missing -= take as usize;
             position = batch.position;
         }
@@ -365,6 +378,7 @@ impl Tail {
         self.first_run = first_run;
         if let Some(first) = self.runs.front_mut() {
             first.batches -= shared;
+            assert!(first.batches > 0, "each run holds a batch");
         }
         RemovedRuns(removed)
     }
@@ -395,7 +409,8 @@ impl Tail {
         }
         if self.runs.is_empty() {
             // Most partitions are idle from here on.
-            (self.batches, self.runs) = (VecDeque::new(), VecDeque::new());
+            self.batches = VecDeque::new();
+            self.runs = VecDeque::new();
             self.chunk_bytes = 0;
         }
         freed

@@ -86,6 +86,7 @@ impl Cursors {
             cursors.remove(replaced);
         }
         cursors.push(read);
+        assert!(cursors.len() <= OF_A_LOG_MAX, "a log has {} cursors", cursors.len());
     }
 
     /// Returns true if a reader has yet to pass these bytes of a log, and they are within its reach.

@@ -2,7 +2,7 @@
 
 use crate::DiskWaits;
 use crate::file_names::EPOCHS_FILE;
-use crate::partition::{Log, Partition, Segment};
+use crate::partition::{GrowingIndex, Log, Partition, Segment};
 use crate::reads::Reader;
 use crate::reads::read::{check_epoch, epoch_of, with_ends};
 use crate::types::{EpochEnd, Isolation, OffsetFound, OffsetQuery, ProducerInfo, ReadError, ReadRequest, Role};
@@ -18,13 +18,14 @@ use std::rc::Rc;
 const SEARCH_BYTES: usize = 512 << 10;
 
 /// What the log knows in memory of a segment's time index.
-struct Times {
+struct SegmentTimes {
     segment: i64,
     /// The largest timestamp of the segment, if it is known without reading the index.
     largest: Option<i64>,
-    /// For a growing segment: the valid bytes of its index file, the entries that are not in the file yet, and the
-    /// entry with the largest timestamp. `None` for a sealed segment: its file has all entries.
-    pending: Option<(u64, Vec<u8>, Option<TimeEntry>)>,
+    /// `None` for a sealed segment: its file has all entries.
+    growing: Option<GrowingIndex>,
+    /// The entry with the largest timestamp of a growing segment.
+    growing_max: Option<TimeEntry>,
 }
 
 impl Reader {
@@ -64,7 +65,7 @@ impl Reader {
             })
         })??;
         if matches!(query, OffsetQuery::MaxTimestamp | OffsetQuery::Timestamp(_)) {
-            self.commits_what_is_written(&partition).await;
+            self.wait_until_flushed_is_committed(&partition).await;
         }
         loop {
             self.loader.load(&partition).await?;
@@ -93,7 +94,7 @@ impl Reader {
 
     /// Waits until all flushed batches are committed. Indexes contain a batch as soon as it is written, but after a
     /// direct write readers may not see it until it is committed.
-    async fn commits_what_is_written(&self, partition: &Partition) {
+    async fn wait_until_flushed_is_committed(&self, partition: &Partition) {
         loop {
             let changed = partition.changed.notified();
             if partition.with(|log| log.flushed_end() <= log.ends().committed.0) != Some(false) {
@@ -112,7 +113,7 @@ impl Reader {
     ) -> Result<Option<OffsetFound>, ReadError> {
         for times in self.segment_times(partition)? {
             let Some(entry) = self.time_lookup(partition, &times, time).await? else { continue };
-            let found = self.first_in_segment(partition, &times, entry, (start, time)).await?;
+            let found = self.first_in_segment(partition, &times, entry, start, time).await?;
             if found.is_some() {
                 return Ok(found);
             }
@@ -124,15 +125,16 @@ impl Reader {
     async fn first_in_segment(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
-        times: &Times,
+        times: &SegmentTimes,
         entry: Option<TimeEntry>,
-        (start, time): (i64, i64),
+        start: i64,
+        time: i64,
     ) -> Result<Option<OffsetFound>, ReadError> {
         let (generation, end) = self.common.partitions.with_log(partition, |log, _| {
             let next = log.segments.iter().map(|s| s.base).find(|base| *base > times.segment);
             (log.segments.generation(), next.unwrap_or(log.end()))
         })?;
-        let last = times.pending.is_some();
+        let last = times.growing.is_some();
         let wanted = |h: &RecordBatchHeader| h.record_count > 0 && h.max_timestamp >= time;
         // No batch can contradict an entry beyond the segment's end, and a search from there would find nothing.
         let mut wrong = entry.is_some_and(|entry| entry.offset >= end);
@@ -194,8 +196,8 @@ impl Reader {
         let (mut best, high_watermark) =
             self.common.partitions.with_log(partition, |log, _| (log.resident_max(), log.ends().high_watermark.0))?;
         for times in self.segment_times(partition)? {
-            let entry = match &times.pending {
-                Some((_, _, max)) => *max,
+            let entry = match &times.growing {
+                Some(_) => times.growing_max,
                 None => {
                     let index =
                         self.storage.indexes.sealed_index(partition, times.segment, FileKind::TimeIndex).await?;
@@ -224,10 +226,11 @@ impl Reader {
     async fn largest_below(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
-        times: &Times,
+        times: &SegmentTimes,
         high_watermark: i64,
     ) -> Result<Option<TimeEntry>, ReadError> {
-        let (entries, base) = (self.time_entries(partition, times).await?, times.segment);
+        let entries = self.time_entries(partition, times).await?;
+        let base = times.segment;
         let mut entries = (0..entries.len() / TIME_ENTRY_LEN).rev().filter_map(|n| TimeEntry::get(&entries, base, n));
         let mut best = entries.find(|entry| entry.offset < high_watermark);
         let from = best.map_or(base, |entry| entry.offset);
@@ -265,15 +268,16 @@ impl Reader {
         Ok(best)
     }
 
-    fn segment_times(&self, partition: &Rc<Partition>) -> Result<Vec<Times>, ReadError> {
+    fn segment_times(&self, partition: &Rc<Partition>) -> Result<Vec<SegmentTimes>, ReadError> {
         self.common.partitions.with_log(partition, |log, _| {
             // That of a sealed segment may come from its index: a wrong one if it is being rebuilt, and an empty one
             // excludes nothing.
             let is_known = |s: &Segment, time: i64| s.index().is_some() || time >= 0 && !s.is_rebuilding();
-            let times = |s: &Segment| Times {
+            let times = |s: &Segment| SegmentTimes {
                 segment: s.base,
                 largest: s.max_timestamp.filter(|time| is_known(s, *time)),
-                pending: s.index().map(|i| (i.times.written, i.times.pending.clone(), i.max)),
+                growing: s.index().map(|i| GrowingIndex { written: i.times.written, pending: i.times.pending.clone() }),
+                growing_max: s.index().and_then(|i| i.max),
             };
             log.segments.iter().filter(|s| s.size > 0).map(times).collect()
         })
@@ -284,24 +288,29 @@ impl Reader {
     async fn time_lookup(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
-        times: &Times,
+        times: &SegmentTimes,
         time: i64,
     ) -> Result<Option<Option<TimeEntry>>, ReadError> {
         if times.largest.is_some_and(|largest| largest < time) {
             return Ok(None);
         }
-        let (entries, base) = (self.time_entries(partition, times).await?, times.segment);
+        let entries = self.time_entries(partition, times).await?;
+        let base = times.segment;
         // An empty index excludes nothing: the records have no timestamps, or the index is being rebuilt.
         let earlier = TimeEntry::last(&entries, base).is_some_and(|last| last.timestamp < time);
         // The index of a growing segment lacks the last batches.
-        let excluded = earlier && times.pending.is_none();
+        let excluded = earlier && times.growing.is_none();
         Ok((!excluded).then(|| TimeEntry::before(&entries, base, time)))
     }
 
     /// Returns the entries of a segment's time index.
-    async fn time_entries(self: &Rc<Self>, partition: &Rc<Partition>, times: &Times) -> Result<Bytes, ReadError> {
+    async fn time_entries(
+        self: &Rc<Self>,
+        partition: &Rc<Partition>,
+        times: &SegmentTimes,
+    ) -> Result<Bytes, ReadError> {
         let base = times.segment;
-        let Some((written, pending, _)) = &times.pending else {
+        let Some(GrowingIndex { written, pending }) = &times.growing else {
             return self.storage.indexes.sealed_index(partition, base, FileKind::TimeIndex).await;
         };
         let file = match written {

@@ -203,24 +203,30 @@ impl PieceCache {
                 true => gap_end.min(block + LARGE_READ_BYTES as u64),
                 false => end.min(block + whole_blocks(window.min(size_max) as u64)),
             };
-            let (key, log_position) = (Key::new(cold, at), cold.bytes_before + at);
+            let key = Key::new(cold, at);
+            let log_position = cold.bytes_before + at;
             Extent { key, len: (end - at) as usize, log_position, is_large, is_admitted }
         };
         let generous = extent(wanted.end.max(block + size), true);
         Some(if self.has_room(generous.memory(), 7) { generous } else { extent(wanted.end, false) })
     }
 
+    fn overlaps(&self, extent: &Extent) -> bool {
+        let before_end = Key { at: 0, ..extent.key }..Key { at: extent.end(), ..extent.key };
+        self.pieces.range(before_end).next_back().is_some_and(|(_, piece)| extent.key.at < piece.extent.end())
+    }
+
     /// Adds a piece that was just planned.
     pub(super) fn insert(&mut self, extent: Extent, now: Monotonic) -> (Rc<Piece>, Charge) {
-        let (granted, result, done, is_recent, served) = Default::default();
+        debug_assert!(!self.overlaps(&extent), "{extent:?} overlaps a piece");
         let piece = Rc::new(Piece {
             extent,
-            granted,
-            result,
-            done,
+            granted: Cell::default(),
+            result: OnceCell::new(),
+            done: Notify::default(),
             used: Cell::new(now),
-            is_recent,
-            served,
+            is_recent: Cell::default(),
+            served: Cell::default(),
             verified: Cell::default(),
         });
         let replaced = self.pieces.insert(extent.key, Rc::clone(&piece));
@@ -235,7 +241,8 @@ impl PieceCache {
         let pieces = self.pieces.range(Key::new(cold, first)..Key::new(cold, bytes.end));
         let mut shared = 0;
         for piece in pieces.map(|(_, piece)| Rc::clone(piece)).collect::<Vec<_>>() {
-            let (from, to) = (bytes.start.max(piece.extent.key.at), bytes.end.min(piece.extent.end()));
+            let from = bytes.start.max(piece.extent.key.at);
+            let to = bytes.end.min(piece.extent.end());
             shared += piece.served.replace(piece.served.get().max(to)).min(to).saturating_sub(from);
             self.used(&piece, now);
         }

@@ -10,7 +10,7 @@
 use crate::files::PartitionPath;
 use crate::files::scan::may_begin_at;
 use crate::indexes::short_segments::lost_offsets;
-use crate::partition::{ColdRead, Log, Partition, ReadPlan};
+use crate::partition::{ColdRead, GrowingIndex, Log, Partition, ReadPlan};
 use crate::reads::Reader;
 use crate::reads::cursors::{Boundary, Cursor};
 use crate::reads::piece_cache::Piece;
@@ -41,6 +41,13 @@ const COPIED_BYTES_MAX: usize = 128 << 10;
 /// long as that lasts.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Where a batch begins in the bytes of a scan, and an offset that the scan had there.
+#[derive(Clone, Copy)]
+struct ScanPoint {
+    at: usize,
+    offset: i64,
+}
+
 /// What a read from a segment has found so far.
 struct SegmentScan {
     /// Bytes of the segment from `position` on.
@@ -51,11 +58,11 @@ struct SegmentScan {
     /// The lowest base offset that the next batch may have.
     expected: i64,
     /// Where the last batch of the result begins in `rope`, and `next_offset` before it, if it has skipped offsets.
-    after_hole: Option<(usize, i64)>,
+    after_hole: Option<ScanPoint>,
     /// False until a batch was found at a position from the index.
     is_proven: bool,
     /// Where the result begins in `rope`, and `expected` there.
-    start: Option<(usize, i64)>,
+    start: Option<ScanPoint>,
     /// Where the next batch begins in `rope`: the end of the result.
     end: usize,
     next_offset: i64,
@@ -85,11 +92,13 @@ impl SegmentScan {
 
     /// Checks the offsets of the next batch. If they overlap with those of a batch that has skipped some, that one is to blame.
     fn check_offsets(&mut self, header: &RecordBatchHeader, end_offset: i64) -> Result<(), String> {
-        let (base, expected) = (header.base_offset.0, self.expected);
+        let base = header.base_offset.0;
+        let expected = self.expected;
         if base < expected
             && let Some(before) = self.after_hole.take()
         {
-            (self.end, self.next_offset) = before;
+            self.end = before.at;
+            self.next_offset = before.offset;
         }
         if base < expected || base.saturating_add(header.last_offset_delta.into()) >= end_offset {
             return Err(format!("a batch has base offset {base}, expected offsets in {expected}..{end_offset}"));
@@ -99,8 +108,10 @@ impl SegmentScan {
 
     /// Adds the next batch to the result.
     fn add(&mut self, header: &RecordBatchHeader) {
-        self.after_hole = (header.base_offset.0 > self.expected).then_some((self.end, self.next_offset));
+        let before = ScanPoint { at: self.end, offset: self.next_offset };
+        self.after_hole = (header.base_offset.0 > self.expected).then_some(before);
         self.end += header.size_in_bytes();
+        assert!(self.end <= self.rope.len(), "a batch of the result was read completely");
         self.next_offset = header.next_offset().0;
         self.expected = self.next_offset;
         self.has_records |= header.record_count > 0;
@@ -108,7 +119,7 @@ impl SegmentScan {
 
     /// Returns true if there is a batch for the result.
     fn has_batches(&self) -> bool {
-        self.start.is_some_and(|(start, _)| start < self.end)
+        self.start.is_some_and(|start| start.at < self.end)
     }
 
     /// Skips a batch between the index entry and the requested one, and frees its memory.
@@ -122,11 +133,12 @@ impl SegmentScan {
 
     /// Returns true if the next batch belongs to the result. Only the first one is worth another read.
     fn takes(&mut self, header: &RecordBatchHeader, request: &ReadRequest, limit: i64) -> bool {
-        let (start, _) = *self.start.get_or_insert((self.end, self.expected));
+        let start = self.start.get_or_insert(ScanPoint { at: self.end, offset: self.expected }).at;
         if header.last_offset().0 >= limit {
             return false;
         }
-        let (is_first, end) = (start == self.end, self.end + header.size_in_bytes());
+        let is_first = start == self.end;
+        let end = self.end + header.size_in_bytes();
         let fits = end - start <= request.max_bytes || (is_first && request.at_least_one);
         if fits && (is_first || end <= self.rope.len()) {
             return true;
@@ -180,7 +192,8 @@ impl Rope {
         self.pieces.iter().filter_map(move |piece| {
             let start = end;
             end += piece.len();
-            let (first, last) = (from.max(start), to.min(end));
+            let first = from.max(start);
+            let last = to.min(end);
             (first < last).then(|| (piece, first - start..last - start))
         })
     }
@@ -211,7 +224,10 @@ impl Reader {
         while let Some(offset) = empty_to.filter(|_| request.isolation != Isolation::Replica) {
             // In a box: otherwise the future of each read would have space for it.
             match Box::pin(self.read_next(id, &ReadRequest { offset, ..*request }, waits)).await {
-                Ok((next, to)) if !next.records.is_empty() => (result, empty_to) = (next, to),
+                Ok((next, to)) if !next.records.is_empty() => {
+                    result = next;
+                    empty_to = to;
+                }
                 _ => break,
             }
         }
@@ -266,7 +282,8 @@ impl Reader {
                 }
                 ReadPlan::Wait => changed.await,
                 ReadPlan::Cold(cold) => {
-                    let (segment, generation) = (cold.segment, cold.generation);
+                    let segment = cold.segment;
+                    let generation = cold.generation;
                     // In a box: otherwise each read from memory would copy the space for it.
                     let read = Box::pin(self.read_cold(&partition, request, cold, waits)).await;
                     if partition.with(|log| log.segments.generation()) != Some(generation) {
@@ -308,12 +325,13 @@ impl Reader {
 
     /// Returns true if the log should tell that a partition cannot be read.
     pub(crate) fn should_log_failure(&self, id: PartitionId) -> bool {
-        let (now, mut told) = (self.common.rt.now(), self.failures_logged.borrow_mut());
-        let is_news = told.get(&id).is_none_or(|at| now.since(*at) >= LOG_INTERVAL);
-        if is_news {
-            told.insert(id, now);
+        let now = self.common.rt.now();
+        let mut logged = self.failures_logged.borrow_mut();
+        let is_due = logged.get(&id).is_none_or(|at| now.since(*at) >= LOG_INTERVAL);
+        if is_due {
+            logged.insert(id, now);
         }
-        is_news
+        is_due
     }
 
     /// Adds the aborted transactions of a result, if the request is `read_committed`.
@@ -363,7 +381,7 @@ impl Reader {
         {
             return Err(error);
         }
-        let Some((start, expected)) = found.start else {
+        let Some(ScanPoint { at: start, offset: expected }) = found.start else {
             // In a box, because the futures of all reads would otherwise have space for it.
             let Some(lost) = Box::pin(lost_offsets(&self.storage.files, partition, cold.segment)).await else {
                 return Ok(None);
@@ -377,6 +395,7 @@ impl Reader {
             return Err(damaged(&path, cold.end_position, &what));
         };
         let bytes = found.position + start as u64..found.position + found.end as u64;
+        assert!(found.next_offset <= cold.limit, "a read up to offset {} ends at {}", cold.limit, found.next_offset);
         let mut records = found.rope.slices(start, found.end);
         if !bytes.is_empty() {
             let from = Boundary { offset, position: bytes.start, expected };
@@ -388,13 +407,15 @@ impl Reader {
             let small = records.iter_mut().filter(|part| part.len() < COPIED_BYTES_MAX);
             small.for_each(|part| *part = Bytes::copy_from_slice(part));
         }
-        let (end, available) = (Offset(found.next_offset), found.end - start + found.left_out);
+        let end = Offset(found.next_offset);
+        let available = found.end - start + found.left_out;
         Ok(Some((ReadResult { records, end, available, ..cold.result }, found.has_records)))
     }
 
     /// Moves the cursor of a reader that has got the batches between two boundaries.
     fn note_served(self: &Rc<Self>, cold: &ColdRead, from: Boundary, to: Boundary) {
-        let (now, mut pieces) = (self.common.rt.now(), self.pieces.borrow_mut());
+        let now = self.common.rt.now();
+        let mut pieces = self.pieces.borrow_mut();
         let log_position = cold.bytes_before + to.position;
         let is_first = pieces.cursors.at(cold.generation, from.offset).is_none();
         pieces
@@ -434,7 +455,8 @@ impl Reader {
         found: &mut SegmentScan,
         waits: &DiskWaits,
     ) -> Result<(), ReadError> {
-        let (request, cold, offset) = (source.request, source.cold, source.request.offset.0);
+        let Source { request, cold, .. } = *source;
+        let offset = request.offset.0;
         let is_exact = self.known_position(cold, offset).is_some();
         let mut want = request.max_bytes.saturating_add(if is_exact { batch::HEADER_LEN } else { SLACK_BYTES });
         loop {
@@ -529,7 +551,8 @@ impl Reader {
             while next < end && in_flight.len() < READS_IN_FLIGHT {
                 let piece = self.piece_at(source, next..end);
                 // A later reader, for which the segment was longer, may have planned the piece.
-                let (at, to) = (piece.extent.key.at, piece.extent.end().min(source.cold.end_position));
+                let at = piece.extent.key.at;
+                let to = piece.extent.end().min(source.cold.end_position);
                 in_flight.push_back((piece, (next - at) as usize..(to - at) as usize));
                 next = to;
             }
@@ -554,20 +577,18 @@ impl Reader {
     ) -> Result<u64, ReadError> {
         let base = cold.segment;
         let offset = offset - 1;
-        if let Some((valid, pending)) = &cold.growing {
-            if OffsetEntry::get(pending, base, 0).is_some_and(|e| e.offset <= offset) {
-                return Ok(u64::from(OffsetEntry::lookup(pending, base, offset)));
-            }
-            if *valid == 0 {
-                return Ok(0);
-            }
-        }
-        let Some((valid, _)) = &cold.growing else {
+        let Some(GrowingIndex { written, pending }) = &cold.growing else {
             let index = self.storage.indexes.sealed_index(partition, base, FileKind::OffsetIndex).await?;
             return Ok(u64::from(OffsetEntry::lookup(&index, base, offset)));
         };
+        if OffsetEntry::get(pending, base, 0).is_some_and(|e| e.offset <= offset) {
+            return Ok(u64::from(OffsetEntry::lookup(pending, base, offset)));
+        }
+        if *written == 0 {
+            return Ok(0);
+        }
         let index = self.storage.indexes.growing_index(partition, base, FileKind::OffsetIndex).await?;
-        Ok(u64::from(OffsetEntry::lookup(&index[..(*valid as usize).min(index.len())], base, offset)))
+        Ok(u64::from(OffsetEntry::lookup(&index[..(*written as usize).min(index.len())], base, offset)))
     }
 }
 

@@ -61,7 +61,8 @@ impl Reader {
         let partition = self.common.partitions.get_active(id)?;
         let cold = cold_part(&partition, &request)?;
         let known = self.known_position(&cold, request.offset.0);
-        let (this, pace) = (Rc::clone(self), self.pace(&cold, &request));
+        let this = Rc::clone(self);
+        let pace = self.pace(&cold, &request);
         let bytes = request.max_bytes.min(cold.end_position.saturating_sub(known.unwrap_or(0)) as usize);
         if known.is_some_and(|from| self.plan_piece(&cold, from..from + pace.request_bytes, 0).is_none()) {
             return Some(bytes);
@@ -84,9 +85,12 @@ impl Reader {
 
     /// Begins to read what a reader will get for its `next` request, and for later ones if it is fast.
     pub(super) fn read_ahead(self: &Rc<Self>, partition: &Rc<Partition>, next: ReadRequest, pace: Pace) -> Option<()> {
-        let (bytes, cold) = (pace.ahead_bytes?, cold_part(partition, &next)?);
+        let bytes = pace.ahead_bytes?;
+        let cold = cold_part(partition, &next)?;
         let mut from = self.known_position(&cold, next.offset.0)?;
-        let (this, partition, to) = (Rc::clone(self), Rc::clone(partition), from + bytes);
+        let this = Rc::clone(self);
+        let partition = Rc::clone(partition);
+        let to = from + bytes;
         let plan = move |this: &Self, cold: &ColdRead, from| {
             // A reader that has moved on has another task.
             this.pieces.borrow().cursors.at(cold.generation, next.offset.0)?;

@@ -72,7 +72,9 @@ impl Reader {
 
     pub(super) fn begin_read(self: &Rc<Self>, source: &Source<'_>, extent: Extent, grant: Option<Grant>) -> Rc<Piece> {
         let (piece, charge) = self.pieces.borrow_mut().insert(extent, self.common.rt.now());
-        let (this, file, reading) = (Rc::clone(self), source.file.clone(), Rc::clone(&piece));
+        let this = Rc::clone(self);
+        let file = source.file.clone();
+        let reading = Rc::clone(&piece);
         drop(self.common.rt.spawn(group_of(source.request), "cold read", async move {
             let grant = match grant {
                 Some(grant) => grant,

@@ -11,7 +11,8 @@ impl Reader {
     /// Waits for the end of one group commit, if light clients may be waiting for it. The thread that writes the journal shares
     /// the shard's core, and is not sure to get it before the shard sleeps.
     pub(crate) async fn yield_to_light_clients(&self) {
-        let (commits, before) = (&self.commits, self.commits.last_commit());
+        let commits = &self.commits;
+        let before = self.commits.last_commit();
         let is_awaited = || (commits.is_busy() || commits.has_work()) && commits.last_commit() == before;
         if !is_awaited() || !commits.has_light_clients() {
             return;

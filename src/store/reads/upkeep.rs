@@ -22,7 +22,8 @@ impl Reader {
         if self.has_upkeep.replace(true) {
             return;
         }
-        let (reader, rt) = (Rc::downgrade(self), self.common.rt.clone());
+        let reader = Rc::downgrade(self);
+        let rt = self.common.rt.clone();
         drop(self.common.rt.spawn(TaskGroup::Background, "read cache", async move {
             while let Some(this) = reader.upgrade() {
                 let is_short = this.adapt_limit().await;
@@ -40,7 +41,8 @@ impl Reader {
     async fn adapt_limit(&self) -> bool {
         let options = &self.common.options;
         let whole = options.cache_bytes_grown.max(options.cache_bytes_max);
-        let (least, most) = (limit_min(options), whole.saturating_sub(self.storage.cache.batches().bytes()));
+        let least = limit_min(options);
+        let most = whole.saturating_sub(self.storage.cache.batches().bytes());
         let spare = match options.spare_memory.clone().filter(|_| most > least) {
             Some(ask) => options.helpers.run(move || ask()).await.unwrap_or(0),
             None => i64::MAX,
@@ -51,7 +53,9 @@ impl Reader {
     }
 
     async fn expire(&self, is_short: bool) {
-        let (now, mut generation, mut key) = (self.common.rt.now(), Some(0), Some(Key::default()));
+        let now = self.common.rt.now();
+        let mut generation = Some(0);
+        let mut key = Some(Key::default());
         while let Some(from) = generation {
             generation = self.pieces.borrow_mut().cursors.expire_next(from, now);
             self.common.rt.yield_if_due().await;

@@ -594,7 +594,7 @@ fn replay_into(
             )));
         }
         batch::check_crc(&header, bytes).map_err(|e| StoreError::Corrupt(format!("journal: {e}")))?;
-        log.replay_batch(&config, &header, bytes.clone(), (producers_to, committed));
+        log.replay_batch(&config, &header, bytes.clone(), producers_to, committed);
     }
     if let Some(start) = recovered.log_start {
         log.move_start(start);

@@ -140,7 +140,8 @@ impl Directories {
         let this = self.clone();
         drop(self.common.rt.spawn(TaskGroup::Background, "remove deleted partitions", async move {
             while let Some(dir) = this.next() {
-                let (files, step) = (this.common.rt.list_dir(&dir).await, step_bytes(&this.common.rt, &this.common.options));
+                let files = this.common.rt.list_dir(&dir).await;
+                let step = step_bytes(&this.common.rt, &this.common.options);
                 for entry in files.unwrap_or_default().iter().filter(|entry| entry.len > step) {
                     shrink(&this.common.rt, &this.common.options, &dir.join(&entry.name)).await;
                 }

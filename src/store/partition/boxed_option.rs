@@ -1,11 +1,12 @@
-//! A value that few partitions have at a time. It costs the others eight bytes, and there may be a million of them.
+//! An optional value in a box, for what few partitions have at a time. It costs the others eight bytes, and there
+//! may be a million of them.
 
 use std::cell::Cell;
 use std::fmt;
 
-pub(crate) struct Seldom<T>(Cell<Option<Box<T>>>);
+pub(crate) struct BoxedOption<T>(Cell<Option<Box<T>>>);
 
-impl<T> Seldom<T> {
+impl<T> BoxedOption<T> {
     /// Runs `f` on the value. `f` must not use this again.
     #[inline]
     pub(super) fn with<R>(&self, f: impl FnOnce(&mut Option<Box<T>>) -> R) -> R {
@@ -32,13 +33,13 @@ impl<T> Seldom<T> {
     }
 }
 
-impl<T> Default for Seldom<T> {
+impl<T> Default for BoxedOption<T> {
     fn default() -> Self {
         Self(Cell::new(None))
     }
 }
 
-impl<T: fmt::Debug> fmt::Debug for Seldom<T> {
+impl<T: fmt::Debug> fmt::Debug for BoxedOption<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.with(|value| value.fmt(f))
     }
