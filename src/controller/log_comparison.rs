@@ -46,11 +46,17 @@ impl LogComparison {
         self.reports.borrow()
     }
 
-    /// Notes the reports among commands that are about to be evaluated on `image`.
+    /// Notes the reports and the heartbeats among commands that are about to be evaluated on `image`.
     pub(super) fn note_log_reports(&self, image: &ClusterImage, batch: &[Waiting]) {
+        let mut known = self.reports.borrow_mut();
+        known.unwatched.begin_term(image);
         for waiting in batch {
-            if let Work::Command(Command::ReportLogs { broker, epoch, reports }) = &waiting.work {
-                self.reports.borrow_mut().note(image, (*broker, *epoch), reports, self.node.now());
+            match &waiting.work {
+                Work::Command(Command::ReportLogs { broker, epoch, reports }) => {
+                    known.note(image, (*broker, *epoch), reports, self.node.now());
+                }
+                Work::Command(Command::Heartbeat { id, epoch, .. }) => known.unwatched.heard(*id, *epoch),
+                _ => {}
             }
         }
     }
@@ -61,14 +67,16 @@ impl LogComparison {
         let comparison = Comparison { reports: &reports, now };
         let is_alive = |id| self.brokers.sessions().is_alive(id, now);
         let settings = ElectionSettings::of_node(&self.node.config);
+        let may_lose =
+            |id: PartitionId| image.topic_by_id(id.topic).is_some_and(|topic| settings.of_topic(image, topic).unclean);
         let unclean = |id: PartitionId| {
-            let is_allowed = settings.of_topic(image, image.topic_by_id(id.topic)?).unclean;
             let may_start = |broker| self.brokers.may_have_ended(broker) || is_alive(broker);
-            let leader = is_allowed.then(|| comparison.choose_automatically(image, id, &may_start))??;
+            let leader = may_lose(id).then(|| comparison.choose_automatically(image, id, &may_start))??;
             Some(Choice { leader, short: Vec::new(), is_unverified: false })
         };
         let choose = |id| comparison.choose(image, id, &is_alive).or_else(|| unclean(id));
-        partitions.iter().filter_map(|id| Some((*id, choose(*id)?))).collect()
+        let may_elect = |id: &&PartitionId| !comparison.awaits_last_leader(image, **id) || may_lose(**id);
+        partitions.iter().filter(may_elect).filter_map(|id| Some((*id, choose(*id)?))).collect()
     }
 
     /// While this node is the active controller, elects leaders of the partitions that do not wait for absent candidates any

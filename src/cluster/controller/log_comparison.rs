@@ -17,6 +17,8 @@
 //! | of two or more, so that one bad disk cannot decide | when the sessions of the others have ended, or after the wait |
 //! | of one | after the wait; after [`LOADING_MAX`] if another candidate serves clients and is still loading its log |
 //!
+//! The wait for a [leader whose end the controller has not seen](super::unwatched_leaders) has no limit.
+//!
 //! Replicas that are no candidates report, too. While no candidate runs, an unclean election chooses among them by the same
 //! order. It needs the report of each one that runs. It passes over a log that cannot be loaded after the wait, or after
 //! [`LOADING_MAX`] if all others are empty.
@@ -26,6 +28,7 @@
 use super::elections::NO_LEADER;
 use super::image::{ClusterImage, PartitionImage};
 use super::leader_racks::LeaderRacks;
+use super::unwatched_leaders::UnwatchedLeaders;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::journal::salvage::LogEnd;
 use serde::{Deserialize, Serialize};
@@ -97,6 +100,8 @@ pub struct LogReports {
     term: u64,
     /// At most one report for each broker.
     received: BTreeMap<PartitionId, Vec<Received>>,
+    /// The replicas without whose reports no eligible one is elected.
+    pub unwatched: UnwatchedLeaders,
 }
 
 /// What a command needs to compare logs.
@@ -110,8 +115,8 @@ pub struct Comparison<'a> {
 
 impl LogReports {
     /// Creates the state of a controller without reports. An election waits `wait` for absent candidates.
-    pub const fn new(wait: Duration) -> Self {
-        Self { wait, term: 0, received: BTreeMap::new() }
+    pub fn new(wait: Duration) -> Self {
+        Self { wait, term: 0, received: BTreeMap::new(), unwatched: UnwatchedLeaders::default() }
     }
 
     /// Notes the reports of the process that has registered a broker with this epoch.
@@ -139,6 +144,9 @@ impl LogReports {
             if image.partition(*id).is_none_or(|partition| partition.leader != NO_LEADER) {
                 self.received.remove(id);
             }
+            if image.partition(*id).is_none_or(|partition| image.leader_of(partition).is_some()) {
+                self.unwatched.forget(*id);
+            }
         }
     }
 
@@ -156,6 +164,13 @@ impl LogReports {
 }
 
 impl Comparison<'_> {
+    /// Returns true if only an unclean election may replace the [last leader](super::unwatched_leaders) of a partition.
+    pub fn awaits_last_leader(&self, image: &ClusterImage, id: PartitionId) -> bool {
+        let Some((partition, received)) = image.partition(id).zip(self.reports.received.get(&id)) else { return false };
+        let has_reported = |broker| current_report(image, partition, received, broker).is_some();
+        self.reports.unwatched.is_awaited(image, id, has_reported)
+    }
+
     /// Returns who leads a partition next; `None` if it has a leader, or the election waits for more reports.
     /// `is_alive` returns true while the session of a broker lasts.
     pub fn choose(&self, image: &ClusterImage, id: PartitionId, is_alive: &dyn Fn(BrokerId) -> bool) -> Option<Choice> {

@@ -14,7 +14,7 @@
 //! | `leader_racks` | the order in which replicas lead |
 //! | `leaders_to_replace` | working leaders that should hand over |
 //! | `preferred_leader_return` | when leadership returns to preferred leaders |
-//! | `log_comparison`, `unclean_election_history` | which of the restarted replicas leads; which committed records may be removed |
+//! | `log_comparison`, `unwatched_leaders`, `unclean_election_history` | which of the restarted replicas leads; which committed records may be removed |
 //! | `min_insync_replicas` | whether the in-sync replicas are enough, in number and in racks |
 //! | `default_replicas` | the replication factor and `min.insync.replicas` where nothing sets them |
 //! | `rack_settings` | what a topic's settings say about racks |
@@ -96,6 +96,7 @@ pub mod topic_cores;
 pub mod topic_peaks;
 pub mod trash;
 pub mod unclean_election_history;
+pub mod unwatched_leaders;
 pub mod voters;
 
 pub use broker_list::BrokerList;

@@ -28,6 +28,9 @@ fn elect_one(image: &ClusterImage, id: PartitionId, context: &Context<'_>) -> Op
     {
         return ElectionRules { preferred: Some(leader), ..rules }.settle(&before, &before.isr);
     }
+    if !rules.settings.unclean && comparison.awaits_last_leader(image, id) {
+        return None;
+    }
     let choice = comparison.choose(image, id, context.is_alive)?;
     before.eligible.retain(|broker| !choice.short.contains(broker));
     rules.settle(&before, &[choice.leader])

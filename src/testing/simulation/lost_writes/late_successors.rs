@@ -4,7 +4,7 @@ use super::{CONTROLLER, Order};
 use crate::cluster::ClusterPlan;
 use crate::nemesis::ms;
 use crate::scenario::Scenario;
-use crate::small_cluster::{ALL, scenario, with_cluster_of};
+use crate::small_cluster::{ALL, Cluster, scenario, with_cluster_of};
 use coreline_io::sim::SimRng;
 
 #[test]
@@ -117,6 +117,71 @@ fn a_follower_that_shuts_down_after_the_controller_has_all_that_is_acknowledged(
             cluster.check_all().await;
             let numbers = Vec::from_iter(cluster.records(leader).await.iter().map(|id| id.number));
             assert!(numbers.starts_with(&[0, 1, 2, 3]), "{wait_ms} ms: {numbers:?}");
+        });
+    }
+}
+
+/// Carries out a test after both followers have shut down, and the leader has acknowledged a third record alone. `last` is
+/// eligible.
+fn with_a_lone_leader(test: impl AsyncFnOnce(&mut Cluster, Order)) {
+    let plan = ClusterPlan::of_three_with_a_controller(&SimRng::new(1));
+    with_cluster_of(Scenario { cluster: Some(plan), ..scenario() }, &[("min.insync.replicas", "2")], async |cluster| {
+        cluster.write(2).await;
+        let order @ [leader, next, last] =
+            Order::try_from(cluster.all_in_sync().await.replicas).expect("three replicas");
+        for server in [next, last] {
+            cluster.hosts.all[server].stop().await;
+            cluster.hosts.all[server].stay_down();
+        }
+        assert!(cluster.try_write(leader, 1).await);
+        test(cluster, order).await;
+    });
+}
+
+#[test]
+fn an_eligible_replica_waits_for_a_leader_that_shut_down_without_a_controller() {
+    for is_at_once in [false, true] {
+        with_a_lone_leader(async |cluster, [leader, next, last]| {
+            if is_at_once {
+                cluster.hosts.all[leader].ask_to_stop();
+            }
+            for server in [CONTROLLER, leader] {
+                cluster.hosts.all[server].stop().await;
+                cluster.hosts.all[server].stay_down();
+            }
+            // In the second round, the controller finds the leader fenced.
+            for _ in 0..2 {
+                cluster.kill(&[CONTROLLER]);
+                cluster.start(&[CONTROLLER, next, last]);
+                cluster.hosts.pass(ms(30_000)).await;
+                assert_eq!(cluster.partition("any metadata", |_| true).await.leader, None, "at once: {is_at_once}");
+            }
+            cluster.start(&[leader]);
+            cluster.all_in_sync().await;
+            cluster.write(1).await;
+            cluster.check_all().await;
+            assert_eq!(cluster.records(leader).await.len(), 4, "at once: {is_at_once}");
+        });
+    }
+}
+
+#[test]
+fn an_eligible_replica_replaces_a_leader_that_the_next_controller_sees_crash_or_lose_its_disk() {
+    for is_watched in [true, false] {
+        with_a_lone_leader(async |cluster, [leader, next, last]| {
+            cluster.hosts.all[CONTROLLER].stop().await;
+            cluster.hosts.all[CONTROLLER].stay_down();
+            if is_watched {
+                cluster.start(&[CONTROLLER]);
+                cluster.hosts.pass(ms(10_000)).await;
+                cluster.kill(&[leader]);
+            } else {
+                cluster.hosts.all[leader].lose_disk(&cluster.rng, ms(100));
+            }
+            cluster.start(&[CONTROLLER, next, last]);
+            assert_eq!(cluster.next_leader(leader).await, last, "watched: {is_watched}");
+            cluster.write(1).await;
+            cluster.check(last).await;
         });
     }
 }
