@@ -10,7 +10,9 @@
 use super::properties::read_properties;
 use super::security_keys::security_key;
 use super::value::{ConfigError, items};
+use coreline_formats::text;
 use regex::Regex;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
@@ -205,7 +207,7 @@ impl Provider<'_> {
                 let is_name = Path::new(key).components().eq([Component::Normal(key.as_ref())]);
                 let bytes = if is_name { source.file(&path.join(key))? } else { None };
                 let bytes = bytes.ok_or_else(|| format!("{} has no file {key}", path.display()))?;
-                String::from_utf8(bytes).map_err(|_| format!("the file {key} is not UTF-8 text"))
+                text::decode(&bytes).map(Cow::into_owned).map_err(|error| format!("the file {key}: {error}"))
             }
         }
     }

@@ -5,6 +5,7 @@
 use super::setting::Setting;
 use crate::read_properties;
 use coreline_formats::log::checked_lines::{TO_ACCEPT_EDIT, comment_for, comment_matches};
+use coreline_formats::text::Unchecked;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -35,6 +36,9 @@ fn values(inherited: &BTreeMap<String, String>) -> String {
 /// # Errors
 /// It has a key that brokers do not take over, an invalid value, or other values than it was written with.
 pub fn decode(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
+    // An editor may have saved it as UTF-16, which would hide the marks and the checksum.
+    let text = Unchecked::decode(file).text;
+    let file = text.as_bytes();
     let lines = file.split_inclusive(|byte| *byte == b'\n');
     let unmarked: Vec<u8> =
         lines.flat_map(|line| line.strip_prefix(MARK.as_bytes()).unwrap_or(line)).copied().collect();
