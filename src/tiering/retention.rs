@@ -7,6 +7,7 @@ use crate::shard::{Led, Orphans, Tiers};
 use crate::upload::copies;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::retention::{LocalFacts, Policy};
+use std::rc::Rc;
 
 /// Returns what should stay on the local disk.
 pub(crate) fn local_policy(leadership: &Leadership) -> Policy {
@@ -27,10 +28,16 @@ pub(crate) fn local_policy(leadership: &Leadership) -> Policy {
 
 impl Tiers {
     /// Returns where the whole log begins after retention. Only whole objects expire, oldest first.
-    async fn retained_start(&self, led: &Led, manifest: &Manifest, local: &LocalFacts) -> Result<i64, TierError> {
-        let (config, now_ms) = (self.leadership(led)?.config, self.rt.wall_ms());
+    async fn retained_start(
+        &self,
+        id: PartitionId,
+        policy: Policy,
+        manifest: &Manifest,
+        local: &LocalFacts,
+    ) -> Result<i64, TierError> {
+        let now_ms = self.rt.wall_ms();
         let mut start = manifest.start;
-        if !config.deletes || config.retention_ms < 0 && config.retention_bytes < 0 {
+        if !policy.deletes || policy.retention_ms < 0 && policy.retention_bytes < 0 {
             return Ok(start);
         }
         // A segment that is partly uploaded is left out: no byte may count twice.
@@ -44,19 +51,33 @@ impl Tiers {
                 continue;
             }
             if entry.name.is_page {
-                let entries = self.entries_of(led.id, &entry).await?;
+                let entries = self.entries_of(id, &entry).await?;
                 left += bytes_of(&entries);
                 walk.descend(entries);
                 continue;
             }
-            let is_old = config.retention_ms >= 0 && now_ms.saturating_sub(entry.newest_ms) > config.retention_ms;
-            let is_surplus = u64::try_from(config.retention_bytes).is_ok_and(|limit| left >= limit);
+            let is_old = policy.retention_ms >= 0 && now_ms.saturating_sub(entry.newest_ms) > policy.retention_ms;
+            let is_surplus = u64::try_from(policy.retention_bytes).is_ok_and(|limit| left >= limit);
             if !is_old && !is_surplus {
                 break;
             }
             start = entry.end;
         }
         Ok(start)
+    }
+
+    /// Returns the offset before which `policy` would delete the records of the whole log now.
+    ///
+    /// # Errors
+    /// This shard does not lead the partition, or cannot read its manifest.
+    pub async fn expired_before(self: &Rc<Self>, id: PartitionId, policy: Policy) -> Result<i64, TierError> {
+        let led = self.led(id)?;
+        let local = self.logs.facts(id, led.term.epoch, policy).await?;
+        let manifest = self.manifest(id, local.start).await?;
+        if !copies(&self.leadership(&led)?) && !manifest.has_records() {
+            return Ok(local.due);
+        }
+        self.retained_start(id, policy, &manifest, &local).await
     }
 
     /// Returns the size of the objects that a manifest's first page still lists, although they are before the log start.
@@ -81,7 +102,8 @@ impl Tiers {
         let local = self.logs.facts(led.id, led.term.epoch, local_policy(&leadership)).await?;
         let mut next = manifest.clone();
         let needed_from = self.needed_from(led.id, leadership.metadata_index);
-        next.expire(self.retained_start(led, manifest, &local).await?, needed_from);
+        let policy = Policy::of(&self.leadership(led)?.config);
+        next.expire(self.retained_start(led.id, policy, manifest, &local).await?, needed_from);
         if !copies(&leadership) && !next.has_records() {
             next.expire(local.due, needed_from);
         }

@@ -36,6 +36,13 @@ pub struct Policy {
     pub retention_bytes: i64,
 }
 
+impl Policy {
+    /// Returns that of a topic with these settings.
+    pub const fn of(config: &super::log_config::LogConfig) -> Self {
+        Self { deletes: config.deletes, retention_ms: config.retention_ms, retention_bytes: config.retention_bytes }
+    }
+}
+
 /// The properties of a log that the decision depends on. `start ≤ high_watermark ≤ end`; there is at least one segment,
 /// in order.
 #[derive(Clone, Copy, Debug)]

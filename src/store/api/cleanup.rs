@@ -5,6 +5,7 @@ use super::log::PartitionLog;
 use crate::LogStore;
 use crate::types::{CleanerOptions, CompactionState, DoubtHook, EndOffsets, ReadError};
 use coreline_formats::ids::Offset;
+use coreline_formats::log::retention::Policy;
 use coreline_formats::protocol::compact_topic::JournalErasure;
 use futures_util::future::LocalBoxFuture;
 use std::time::Duration;
@@ -17,6 +18,14 @@ impl<'a> PartitionLog<'a> {
     /// As [`Self::read_local`]; `POLICY_VIOLATION` for a topic that is only compacted; `NOT_LEADER_OR_FOLLOWER`.
     pub fn delete_local_records(self, to: Offset) -> LocalBoxFuture<'a, Result<Offset, ReadError>> {
         Box::pin(self.wait(Patience::UntilOffline, move |store, id| store.retention.delete_records(id, to)))
+    }
+
+    /// Returns the offset before which `policy` would delete the records now. It may be before the log start.
+    ///
+    /// # Errors
+    /// As [`Self::read_local`].
+    pub async fn local_expired_before(self, policy: Policy) -> Result<Offset, ReadError> {
+        self.wait(Patience::UntilHung, |store, id| store.retention.expired_before(id, policy)).await
     }
 
     /// Truncates the log to `to`. A batch that holds `to` is removed as a whole, so the log may end before `to`. The

@@ -5,7 +5,7 @@ use crate::partition::{Log, Partition};
 use crate::retention::untimed_segments::{FileTimes, has_no_times};
 use crate::retention::{Retention, facts, is_rebuilding, plan_for};
 use crate::types::{ReadError, Role, not_leader, read_failed, store_failed};
-use coreline_formats::ids::{LeaderEpoch, PartitionId};
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::retention::{LocalFacts, Plan, Policy};
 use std::rc::Rc;
 
@@ -35,6 +35,13 @@ impl Retention {
                 epochs: log.epochs().clone(),
             }
         })
+    }
+
+    /// See [`crate::PartitionLog::local_expired_before`].
+    pub(crate) async fn expired_before(self: &Rc<Self>, id: PartitionId, policy: Policy) -> Result<Offset, ReadError> {
+        let partition = self.loader.loaded(id).await?;
+        self.close_overdue(&partition, policy);
+        Ok(Offset(self.due_start(&partition, policy).await?.unwrap_or(0)))
     }
 
     /// Returns where the log would begin after `policy` was applied; `None` if nothing is known to be due.

@@ -7,6 +7,7 @@
 use super::Stores;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::log::retention::Policy;
 use coreline_io::{Monotonic, Runtime};
 use coreline_store::{
     AbortedTransaction, DiskWaits, EndOffsets, EpochEnd, HighWatermarkHook, Isolation, LogStore, LogsById, OffsetFound,
@@ -422,6 +423,18 @@ impl WholeLog<'_> {
         let found =
             Box::pin(self.remote(&spec, None, find)).await?.ok_or_else(|| too_slow(ErrorCode::KafkaStorageError))?;
         Ok(found.map_or(local, |(leader_epoch, end_offset)| EpochEnd { leader_epoch, end_offset }))
+    }
+
+    /// See [`PartitionLog::local_expired_before`].
+    ///
+    /// # Errors
+    /// As [`Self::delete_records`].
+    pub async fn expired_before(self, policy: Policy) -> Result<Offset, ReadError> {
+        let (local, spec) = self.ask_local(|| self.local.local_expired_before(policy)).await;
+        let Some(spec) = spec else { return local };
+        let find = async |tiers: &Rc<Tiers>| tiers.expired_before(self.id, policy).await;
+        let found = Box::pin(self.remote(&spec, None, find)).await?;
+        found.map(Offset).ok_or_else(|| too_slow(ErrorCode::RequestTimedOut))
     }
 
     /// See [`PartitionLog::delete_local_records`].
