@@ -2,12 +2,10 @@
 
 use crate::controller::commands::{TopicRef, TrashRule};
 use crate::controller::elections::ElectionSettings;
-use crate::controller::mirrors::{LinkState, TopicState};
 use crate::controller::{ClusterImage, Command, TopicImage};
 use coreline_config::backup::RESTORING_FROM;
-use coreline_config::deletion::is_protected;
 use coreline_config::{BrokerConfig, DynamicValues, resolve_topic};
-use coreline_formats::ids::{BrokerId, TopicId};
+use coreline_formats::ids::BrokerId;
 use coreline_formats::log::log_config::{Durability, LogConfig};
 use coreline_formats::log::schema_ids;
 use coreline_formats::protocol::topic_name::STATE_TOPIC;
@@ -41,11 +39,8 @@ pub fn topic_config(config: &BrokerConfig, image: &ClusterImage, topic: &TopicIm
         (log.validate_key_schemas, log.validate_value_schemas) = (false, false);
     }
     if image.mirrors.read_only(topic.id).is_some() {
-        if !log.deletes || !is_expiring_copy(image, topic.id) {
-            // Only the source decides what expires: the mirror moves the log start when the source does.
-            (log.retention_ms, log.retention_bytes) = (-1, -1);
-        }
-        (log.is_mirrored, log.deletes) = (true, true);
+        // Only the source decides what expires: the mirror moves the log start when the source does.
+        (log.is_mirrored, log.deletes, log.retention_ms, log.retention_bytes) = (true, true, -1, -1);
     }
     if is_restoring(topic) {
         // Like a mirror, it takes only batches that have their offsets, and nothing expires.
@@ -58,14 +53,6 @@ pub fn topic_config(config: &BrokerConfig, image: &ClusterImage, topic: &TopicIm
     log.trashed_ms = topic.former_names.last().map(|(_, at_ms)| *at_ms);
     log.topic_name = (topic.name != topic.directory).then(|| topic.name.clone());
     (log, min_in_sync)
-}
-
-/// Returns true for a mirrored topic that applies its own retention. A protected one does not follow the log start of its source,
-/// and would grow without end. One that is paused or has stopped does not grow, and keeps its records.
-pub fn is_expiring_copy(image: &ClusterImage, id: TopicId) -> bool {
-    let copy = image.mirrors.read_only(id).filter(|copy| copy.state == TopicState::Mirroring);
-    copy.and_then(|copy| image.mirrors.links.get(&copy.link)).is_some_and(|link| link.state == LinkState::Active)
-        && image.topic_by_id(id).is_some_and(|topic| is_protected(&topic.configs))
 }
 
 /// Returns the settings by which this node decides whether a topic's partitions have enough in-sync replicas.

@@ -4,7 +4,7 @@
 use crate::disks::Stores;
 use coreline_cluster::controller::departed_replicas::may_delete_at_once;
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
-use coreline_cluster::settings::{dynamic_values, is_expiring_copy, topic_config};
+use coreline_cluster::settings::{dynamic_values, topic_config};
 use coreline_config::{BrokerConfig, resolve_cleaner};
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId, PartitionIndex};
 use coreline_formats::log::log_config::LogConfig;
@@ -225,7 +225,7 @@ fn cleaner_options(config: &BrokerConfig, image: &ClusterImage) -> CleanerOption
 }
 
 struct Difference<'a> {
-    /// True if settings of the broker have changed, which all topics inherit, or the retention of a copy begins or ends.
+    /// True if settings of the broker have changed, which all topics inherit.
     broker_changed: bool,
     deleted: Vec<&'a TopicImage>,
     /// Created and changed topics: the old state, if there is one, and the new state.
@@ -234,9 +234,7 @@ struct Difference<'a> {
 
 fn difference<'a>(config: &BrokerConfig, old: &'a ClusterImage, new: &'a ClusterImage) -> Difference<'a> {
     let node = BrokerId(config.node_id);
-    let mut copies = new.mirrors.links.keys().flat_map(|link| new.mirrors.topics_of(link));
-    let broker_changed = [None, Some(node)].iter().any(|k| old.broker_configs.get(k) != new.broker_configs.get(k))
-        || copies.any(|(id, _)| is_expiring_copy(old, id) != is_expiring_copy(new, id));
+    let broker_changed = [None, Some(node)].iter().any(|k| old.broker_configs.get(k) != new.broker_configs.get(k));
     let mut difference = Difference { broker_changed, deleted: Vec::new(), changed: Vec::new() };
     for (before, after) in new.changed_topics(old) {
         match (before, after) {

@@ -12,14 +12,16 @@ use crate::local_log;
 use crate::next_offset_and_batches::{Cursor, Fault, LocalEnd};
 use crate::topic_selection::is_purged_by_streams;
 use coreline_cluster::controller::commands::MirrorCommand;
-use coreline_cluster::settings::topic_config;
+use coreline_cluster::settings::{dynamic_values, topic_config};
 use coreline_config::deletion::is_protected;
+use coreline_config::resolve_topic;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::Offset;
 use coreline_formats::log::batch::{self, HEADER_LEN, RecordBatchHeader};
+use coreline_formats::log::retention::Policy;
 use coreline_io::Monotonic;
 use coreline_node::peers::Connection;
-use coreline_store::{AppendError, Isolation, MirroredBatches, ReadRequest};
+use coreline_store::{AppendError, Isolation, MirroredBatches, ReadError, ReadRequest};
 use futures_util::future::{LocalBoxFuture, join_all};
 use futures_util::stream::{self, StreamExt};
 use kafka_protocol::messages::fetch_response::PartitionData;
@@ -46,6 +48,9 @@ const IDLE_ROUND_MIN: Duration = Duration::from_millis(20);
 
 /// With more time between two fetches, a topic may have been replaced at the source, and have grown beyond the fetch offset.
 const UNWATCHED_MAX: Duration = Duration::from_secs(1);
+
+/// How often a protected copy applies its own retention to the records that its source has deleted.
+const RETENTION_CHECK: Duration = Duration::from_secs(5);
 
 /// A partition, and the attempt for which a request was sent.
 type Asked = (Rc<Partition>, u64);
@@ -255,7 +260,7 @@ impl Fetcher {
         Ok(bytes)
     }
 
-    /// Notes how far the partitions are, and moves log starts to those of the source, except in protected topics.
+    /// Notes how far the partitions are, and moves log starts towards those of the source.
     async fn conclude(&self, asked: &BTreeMap<Key, Asked>, (sent, sent_ms): (Monotonic, i64), has_records: bool) {
         let (shard, mut deletions) = (&self.mirror.shard, Vec::new());
         for (partition, _) in asked.values().filter(|(partition, attempt)| partition.attempt() == *attempt) {
@@ -267,15 +272,12 @@ impl Fetcher {
             if source.start > partition.followed_start.get()
                 && let Some(ends) = shard.store.log(partition.id).end_offsets()
                 && !shard.gate.is_closed(partition.id)
-                && shard
-                    .controller
-                    .look(|image| image.topic_by_id(partition.id.topic).is_some_and(|it| !is_protected(&it.configs)))
             {
                 let to = ends.high_watermark.min(Offset(source.start));
                 deletions.push(async move {
                     // After an error, the next round tries again.
-                    match local_log::delete_records(shard, partition.id, to).await {
-                        Ok(start) => partition.followed_start.set(start.0),
+                    match self.follow_start(partition, to).await {
+                        Ok(()) => {}
                         Err(error) if is_routine(error.code) => {}
                         Err(error) => self.mirror.note_problem(format!(
                             "cannot move the log start of {}: {}",
@@ -286,6 +288,29 @@ impl Fetcher {
             }
         }
         join_all(deletions).await;
+    }
+
+    /// Deletes the records before `to`, which the source has deleted. A protected copy keeps them until its own retention has
+    /// passed them, too.
+    async fn follow_start(&self, partition: &Partition, mut to: Offset) -> Result<(), ReadError> {
+        let (shard, id) = (&self.mirror.shard, partition.id);
+        let image = shard.image();
+        let Some(topic) = image.topic_by_id(id.topic) else { return Ok(()) };
+        if is_protected(&topic.configs) {
+            if shard.runtime.now() < partition.next_retention_check.get() {
+                return Ok(());
+            }
+            // The settings of a mirrored log have no retention.
+            let policy =
+                Policy::of(&resolve_topic(&shard.config, dynamic_values(&image, shard.node_id()), &topic.configs).0);
+            let expired = Box::pin(shard.store.log(id).expired_before(policy)).await;
+            partition.next_retention_check.set(shard.runtime.now().plus(RETENTION_CHECK));
+            to = to.min(expired?);
+        }
+        if to.0 > partition.followed_start.get() && !shard.gate.is_closed(id) {
+            partition.followed_start.set(local_log::delete_records(shard, id, to).await?.0);
+        }
+        Ok(())
     }
 
     /// Handles one partition of a response.

@@ -57,6 +57,8 @@ pub(super) struct Partition {
     pub(super) source: Cell<SourceOffsets>,
     /// The log start that was last taken over from the source.
     pub(super) followed_start: Cell<i64>,
+    /// The earliest time at which a protected copy asks again what its own retention would delete.
+    pub(super) next_retention_check: Cell<Monotonic>,
     /// It counts from the beginning of this leadership.
     pub(super) lag: Cell<Lag>,
     /// When it last got records, had all of the source, or got another duty.
@@ -82,6 +84,7 @@ impl Partition {
             attempt: Cell::new(0),
             source: Cell::new(SourceOffsets { start: -1, last_stable: i64::MAX, end: -1 }),
             followed_start: Cell::new(0),
+            next_retention_check: Cell::new(now),
             lag: Cell::new(Lag::new(now.since_start())),
             advanced: Cell::new(now),
             failure: RefCell::default(),

@@ -312,8 +312,8 @@ async fn protect(cluster: &mut Cluster, value: &str) {
 }
 
 #[test]
-fn a_protected_copy_keeps_the_records_that_its_source_deletes() {
-    with_two(1, &[], async |source, target| {
+fn a_protected_copy_keeps_the_records_that_its_source_deletes_until_they_expire() {
+    with_two(1, &[("retention.ms", "60000")], async |source, target| {
         protect(target, "true").await;
         source.delete_records().await;
         source.write(2).await;
@@ -323,6 +323,12 @@ fn a_protected_copy_keeps_the_records_that_its_source_deletes() {
         protect(target, "false").await;
         target.hosts.pass(2 * SECOND).await;
         assert_eq!(range(target).await, (3, 5));
+        protect(target, "true").await;
+        source.delete_records().await;
+        target.hosts.pass(10 * SECOND).await;
+        assert_eq!(range(target).await, (3, 5));
+        target.hosts.pass(60 * SECOND).await;
+        assert_eq!(range(target).await, (5, 5));
     });
 }
 
@@ -424,19 +430,18 @@ fn offsets_beyond_31_bits_survive_a_power_loss_and_retention_waits_for_the_promo
 }
 
 #[test]
-fn a_protected_copy_applies_its_own_retention_unless_it_is_paused() {
+fn a_protected_copy_keeps_expired_records_until_its_source_deletes_them() {
     const FIRST: i64 = 7_000_000_000;
     with_fake(1, &[FIRST, FIRST + 1, 2 * FIRST], 0, async |source, target| {
         source.settings.replace(vec![("retention.ms", "1000")]);
         reaches(target, 2 * FIRST + 1).await;
         target.hosts.pass(20 * SECOND).await;
-        alter(target, Action::Pause, 0).await;
         protect(target, "true").await;
-        target.hosts.pass(5 * SECOND).await;
+        target.hosts.pass(10 * SECOND).await;
         assert_eq!(range(target).await.0, FIRST);
-        alter(target, Action::Resume, 0).await;
-        target.hosts.pass(5 * SECOND).await;
-        assert!(range(target).await.0 > FIRST);
+        source.offsets.borrow_mut().remove(0);
+        target.hosts.pass(10 * SECOND).await;
+        assert_eq!(range(target).await.0, FIRST + 1);
     });
 }
 
