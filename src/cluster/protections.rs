@@ -11,7 +11,7 @@ use crate::settings::{cluster_values, dynamic_values};
 use coreline_config::deletion::{is_protected, protected_message};
 use coreline_config::retention::{Sources, defaults_of_file};
 use coreline_config::tiering::URL;
-use coreline_config::{AUTHORIZER_KEY, BrokerConfig, Source, backup};
+use coreline_config::{AUTHORIZER_KEY, BrokerConfig, DynamicValues, Source, backup};
 use coreline_formats::ids::BrokerId;
 use coreline_formats::log::checked_lines::comment_for;
 use coreline_security::keyring::{KEY, KeyId, KeyIds, OLD_KEYS};
@@ -108,29 +108,49 @@ fn decode(note: &[u8]) -> Option<BTreeMap<String, String>> {
     (encode(&defaults) == text).then_some(defaults)
 }
 
+/// The name of a topic, and its own settings.
+pub type TopicSettings<'a> = (&'a str, &'a BTreeMap<String, String>);
+
+/// Returns those of all topics.
+pub fn topic_settings(image: &ClusterImage) -> impl Iterator<Item = TopicSettings<'_>> {
+    image.topics().map(|topic| (&*topic.name, &topic.configs))
+}
+
 /// Compares the settings of a broker with the [note](retention_note) of those that it has applied before. Earlier releases
 /// leave none; `coreline config check` then asks the running node.
 ///
 /// # Errors
 /// A protected topic would lose records sooner, or a corrupt note cannot tell.
 pub fn check_retention(image: &ClusterImage, config: &BrokerConfig, note: Option<&[u8]>) -> Result<(), String> {
+    check_retention_of(topic_settings(image), dynamic_values(image, BrokerId(config.node_id)), config, note)
+}
+
+/// As [`check_retention`], for a caller without the metadata.
+///
+/// # Errors
+/// As there.
+pub fn check_retention_of<'a>(
+    topics: impl Iterator<Item = TopicSettings<'a>>,
+    dynamic: DynamicValues<'_>,
+    config: &BrokerConfig,
+    note: Option<&[u8]>,
+) -> Result<(), String> {
     let Some(note) = note else { return Ok(()) };
     let now = defaults_of_file(config);
     if note == encode(&now).as_bytes() {
         return Ok(());
     }
-    let (before, dynamic) = (decode(note), dynamic_values(image, BrokerId(config.node_id)));
-    for topic in image.topics().filter(|topic| is_protected(&topic.configs)) {
+    let before = decode(note);
+    for (name, own) in topics.filter(|(_, own)| is_protected(own)) {
         let Some(before) = &before else {
             return Err(format!(
-                "{} is corrupt, so this node cannot tell whether its settings delete records of the protected topic {} \
+                "{} is corrupt, so this node cannot tell whether its settings delete records of the protected topic {name} \
                  sooner than before. If they do not, delete that file",
-                config.data_dir.join(RETENTION_FILE).display(),
-                topic.name
+                config.data_dir.join(RETENTION_FILE).display()
             ));
         };
         let stored = Sources::default()
-            .with(Source::Topic, Some(&topic.configs))
+            .with(Source::Topic, Some(own))
             .with(Source::DynamicBroker, dynamic.broker)
             .with(Source::DynamicDefaultBroker, dynamic.default);
         let [old, new] = [before, &now].map(|of_file| stored.clone().with(Source::StaticBroker, Some(of_file)));
@@ -141,7 +161,7 @@ pub fn check_retention(image: &ClusterImage, config: &BrokerConfig, note: Option
                 "this node's file would delete records sooner than with {}. Give the topic its own value first; if this \
                  node must run for that, start it with the former. {}",
                 former.join(", "),
-                protected_message(&topic.name)
+                protected_message(name)
             ));
         }
     }

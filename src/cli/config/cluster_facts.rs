@@ -3,7 +3,9 @@
 //! | source | needs | tells |
 //! | --- | --- | --- |
 //! | the metadata in the node's data directory, also while the node runs | to read that directory | all but the files of other brokers |
-//! | the brokers | a login that may describe the cluster | all but the id of the encryption key |
+//! | the brokers | a login that may describe the cluster | all but the id of the encryption key, the trash, and nodes that are down or only controllers |
+//!
+//! Both only gather facts. The [preview](super::preview) draws every conclusion, so it does not depend on the source.
 
 use crate::acl::acls_of;
 use crate::kafka::features::features;
@@ -14,9 +16,11 @@ use coreline_client::{ClusterAccess, Trouble, acls, check_code, error_reason, mi
 use coreline_cluster::controller::meta_properties::MetaProperties;
 use coreline_cluster::controller::raft_log::has_log;
 use coreline_cluster::controller::required_levels::{self, Blocker, RELEASE};
-use coreline_cluster::protections::{Encryption, Protections, RETENTION_FILE, check_retention, retention_note};
+use coreline_cluster::protections::{
+    Encryption, Protections, RETENTION_FILE, TopicSettings, retention_note, topic_settings,
+};
 use coreline_config::shared_defaults::BrokerDefaults;
-use coreline_config::{BrokerConfig, DynamicValues, Source, deletion, tiering};
+use coreline_config::{BrokerConfig, DynamicValues, Source, deletion, retention, tiering};
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
@@ -42,12 +46,14 @@ pub(super) struct ClusterFacts {
     pub(super) brokers: BTreeSet<i32>,
     /// The settings that are stored for all brokers.
     pub(super) stored: BTreeMap<String, String>,
-    /// Those for this broker; empty unless its metadata were read.
+    /// Those for this broker; empty if it is down and its metadata were not read.
     pub(super) stored_for_node: BTreeMap<String, String>,
-    /// Why the node's defaults would endanger a protected topic; `None` unless its metadata were read.
-    pub(super) shortened_retention: Option<String>,
-    /// The [note](retention_note) of the defaults with which the node runs; `None` unless it was asked.
-    pub(super) running_retention: Option<String>,
+    /// The [note](retention_note) of the defaults that the node has applied last; `None` if neither it nor its directory tells.
+    pub(super) retention_note: Option<Vec<u8>>,
+    /// True if the cluster was asked, and the node is one of its brokers, but does not run.
+    pub(super) is_down: bool,
+    /// The topics' own settings: at least the protection, and those that decide which records they keep.
+    pub(super) topic_settings: BTreeMap<String, BTreeMap<String, String>>,
     /// Each topic, and whether it is protected from deletion.
     pub(super) topics: BTreeMap<String, bool>,
     /// The names of its mirrors.
@@ -61,12 +67,11 @@ pub(super) struct ClusterFacts {
 }
 
 impl ClusterFacts {
-    /// Reads the node's own metadata. Returns `None` if it has none, or this user cannot read them. `asked` is what the running
-    /// cluster has told.
+    /// Reads the node's own metadata. Returns `None` if it has none, or this user cannot read them.
     ///
     /// # Errors
     /// Startup would refuse its `meta.properties`.
-    pub(super) fn read(config: &BrokerConfig, asked: Option<&Self>) -> Result<Option<Self>, String> {
+    pub(super) fn read(config: &BrokerConfig) -> Result<Option<Self>, String> {
         let path = config.data_dir.join(META_PROPERTIES);
         let has_metadata = names(&config.data_dir.join(METADATA)).is_ok_and(|files| has_log(&files));
         let (true, Ok(Some(file))) = (has_metadata, read_if_there(&path)) else { return Ok(None) };
@@ -81,11 +86,10 @@ impl ClusterFacts {
             Blocker::OldVoter(voter) => voter.node.0 != config.node_id,
             Blocker::SilentVoter(_) => false,
         };
-        let note = read_if_there(&config.data_dir.join(RETENTION_FILE)).ok().flatten();
-        let note = note.as_deref().or(asked.and_then(|asked| asked.running_retention.as_deref()).map(str::as_bytes));
         Ok(Some(Self {
-            shortened_retention: check_retention(&image, config, note).err(),
-            running_retention: None,
+            retention_note: read_if_there(&config.data_dir.join(RETENTION_FILE)).ok().flatten(),
+            is_down: false,
+            topic_settings: topic_settings(&image).map(|(name, own)| (name.to_owned(), own.clone())).collect(),
             id: found.cluster_id,
             // Earlier releases write the file without it.
             is_older: checksum_in_comment(&file).is_none(),
@@ -126,14 +130,14 @@ impl ClusterFacts {
         let stored = describe(&mut client, BROKER, &[""], None)?.into_iter().flat_map(|result| result.configs);
         let stored = stored.filter_map(|one| Some((one.name.to_string(), one.value?.to_string()))).collect();
         let cluster = client.metadata(None)?;
-        let (all, mut topics) = (Vec::from_iter(cluster.topics.keys().map(String::as_str)), BTreeMap::new());
+        let (all, mut of_topics) = (Vec::from_iter(cluster.topics.keys().map(String::as_str)), BTreeMap::new());
+        let keys = Vec::from_iter(retention::KEYS.into_iter().chain([deletion::PROTECTION]));
         for some in all.chunks(TOPICS_PER_REQUEST) {
-            for result in describe(&mut client, TOPIC, some, Some(&[deletion::PROTECTION]))? {
-                let own = result
-                    .configs
-                    .iter()
-                    .filter_map(|one| Some((one.name.to_string(), one.value.as_ref()?.to_string())));
-                topics.insert(result.resource_name.to_string(), deletion::is_protected(&own.collect()));
+            for result in describe(&mut client, TOPIC, some, Some(keys.as_slice()))? {
+                of_topics.insert(
+                    result.resource_name.to_string(),
+                    values_from(Source::Topic, &result).collect::<BTreeMap<_, _>>(),
+                );
             }
         }
         let finalized = features(&mut client)?.finalized_features;
@@ -148,6 +152,8 @@ impl ClusterFacts {
         let own = nodes.iter().zip(&told).find(|(node, _)| node.id == node_id);
         let running = own.map(|(_, own)| BrokerConfig::from_settings(own.defaults.retention_of_file()));
         let running = running.transpose().map_err(|_| format!("broker {node_id}: its retention is invalid"))?;
+        let stored_for_node = own.map(|(_, own)| own.stored.clone()).unwrap_or_default();
+        let is_down = own.is_none() && registered.contains(&node_id);
         let is_encrypted = !told.is_empty() && told.iter().all(|broker| broker.has_key);
         Ok(Self {
             id: cluster.id.unwrap_or_default(),
@@ -160,13 +166,14 @@ impl ClusterFacts {
             acls,
             brokers: registered,
             stored,
-            stored_for_node: BTreeMap::new(),
-            shortened_retention: None,
-            running_retention: running.as_ref().map(retention_note),
+            stored_for_node,
+            retention_note: running.as_ref().map(|running| retention_note(running).into_bytes()),
+            is_down,
             mirrors: mirrors.into_iter().map(|mirror| mirror.name).collect(),
             missing_levels,
             too_old,
-            topics,
+            topics: of_topics.iter().map(|(name, own)| (name.clone(), deletion::is_protected(own))).collect(),
+            topic_settings: of_topics,
             others: nodes
                 .iter()
                 .zip(told)
@@ -187,11 +194,19 @@ impl ClusterFacts {
             encryption: read.encryption,
         };
         let too_old = if own.too_old.is_empty() { self.too_old } else { own.too_old };
-        Self { protections, too_old, shortened_retention: own.shortened_retention, ..self }
+        let stored_for_node = if self.is_down { own.stored_for_node } else { self.stored_for_node };
+        let retention_note = own.retention_note.or(self.retention_note);
+        // Brokers do not list the topics in the trash.
+        let topic_settings = own.topic_settings.into_iter().chain(self.topic_settings).collect();
+        Self { protections, too_old, stored_for_node, retention_note, topic_settings, ..self }
+    }
+
+    pub(super) fn each_topic(&self) -> impl Iterator<Item = TopicSettings<'_>> {
+        self.topic_settings.iter().map(|(name, own)| (name.as_str(), own))
     }
 
     pub(super) fn dynamic(&self) -> DynamicValues<'_> {
-        DynamicValues { broker: None, default: Some(&self.stored) }
+        DynamicValues { broker: Some(&self.stored_for_node), default: Some(&self.stored) }
     }
 }
 
@@ -201,6 +216,8 @@ struct Told {
     has_store: bool,
     has_key: bool,
     defaults: BrokerDefaults,
+    /// The settings that are stored for this broker.
+    stored: BTreeMap<String, String>,
 }
 
 impl Told {
@@ -218,8 +235,20 @@ impl Told {
                     && one.value.as_ref().is_none_or(|value| !value.trim().is_empty())
             })
         };
-        Ok(Self { release: release(&version), has_store: has(tiering::URL), has_key: has(keyring::KEY), defaults })
+        let stored = described.iter().flat_map(|result| values_from(Source::DynamicBroker, result)).collect();
+        Ok(Self {
+            release: release(&version),
+            has_store: has(tiering::URL),
+            has_key: has(keyring::KEY),
+            defaults,
+            stored,
+        })
     }
+}
+
+fn values_from(source: Source, result: &DescribeConfigsResult) -> impl Iterator<Item = (String, String)> {
+    let set = result.configs.iter().filter(move |one| one.config_source == source.wire());
+    set.filter_map(|one| Some((one.name.to_string(), one.value.as_ref()?.to_string())))
 }
 
 /// Returns the major and the minor number of a version.

@@ -21,7 +21,7 @@ pub(super) fn inherit(config: &BrokerConfig) -> Result<BTreeMap<String, String>,
 pub(super) fn explained(config: &BrokerConfig, settings: &[Setting]) -> Result<(Vec<Explained>, bool), String> {
     let inherited = inherit(config)?;
     let mut all: Vec<Setting> = from(Origin::Inherited, inherited).chain(settings.iter().cloned()).collect();
-    let Some(facts) = ClusterFacts::read(config, None)? else { return Ok((explain(config, &all), false)) };
+    let Some(facts) = ClusterFacts::read(config)? else { return Ok((explain(config, &all), false)) };
     all.extend(from(Origin::Cluster, facts.stored).chain(from(Origin::Broker, facts.stored_for_node)));
     let mut found = explain(config, &all);
     for factor in

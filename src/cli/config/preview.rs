@@ -6,6 +6,7 @@ use super::{in_effect, zookeeper};
 use crate::kerberos_environment;
 use coreline_client::now_ms;
 use coreline_cluster::controller::required_levels::RELEASE;
+use coreline_cluster::protections::check_retention_of;
 use coreline_config::BrokerConfig;
 use coreline_config::shared_defaults;
 use coreline_node::security::tls::check_node_certificates;
@@ -30,7 +31,7 @@ impl Preview {
         preview.passed(kerberos_environment::check_node(config));
         preview.passed(check_node_certificates(config, now_ms()));
         preview.passed(in_effect::inherit(config));
-        let own = preview.passed(ClusterFacts::read(config, asked.as_ref())).flatten();
+        let own = preview.passed(ClusterFacts::read(config)).flatten();
         let facts = match asked {
             Some(asked) => Some(asked.with(own)),
             None => own,
@@ -52,7 +53,15 @@ impl Preview {
             self.notes.extend(admitted.and_then(|admitted| admitted.warning));
         }
         self.refusals.extend(facts.protections.dropped_by(config));
-        self.refusals.extend(facts.shortened_retention.clone());
+        let note = facts.retention_note.as_deref();
+        self.passed(check_retention_of(facts.each_topic(), facts.dynamic(), config, note));
+        if facts.is_down && note.is_none() && facts.topics.values().any(|is_protected| *is_protected) {
+            self.refusals.push(format!(
+                "broker {} is down, so the check cannot tell whether this file deletes records of protected topics sooner than \
+                 before. Check while it runs with its former file",
+                config.node_id
+            ));
+        }
         let waits =
             |old: &String| format!("this node would serve nothing until all others run {RELEASE} or later. {old}");
         self.refusals.extend(facts.too_old.iter().map(waits));
@@ -63,5 +72,20 @@ impl Preview {
 
     fn passed<T>(&mut self, checked: Result<T, String>) -> Option<T> {
         checked.map_err(|why| self.refusals.push(why)).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_retention_of_a_broker_that_is_down_is_not_guessed() {
+        for (is_down, is_protected) in [(true, true), (true, false), (false, true)] {
+            let topics = [("t".to_owned(), is_protected)].into();
+            let mut preview = Preview::default();
+            preview.compare(&BrokerConfig::default(), &ClusterFacts { is_down, topics, ..ClusterFacts::default() });
+            assert_eq!(preview.refusals.iter().any(|why| why.contains("is down")), is_down && is_protected);
+        }
     }
 }

@@ -51,7 +51,7 @@ def test_a_file_cannot_lower_the_retention_of_a_protected_topic(node):
 
 
 @pytest.mark.settings("log.retention.hours=2000")
-def test_without_a_note_the_file_is_compared_with_the_running_node(node):
+def test_without_a_note_the_file_is_compared_with_the_running_node(node, home):
     node.run("topic", "create", "orders", "--config", "coreline.deletion.protection=true")
     # As after 0.5.0.
     (node.data / "retention-defaults").unlink()
@@ -59,6 +59,10 @@ def test_without_a_note_the_file_is_compared_with_the_running_node(node):
     node.configure("log.retention.hours=1000")
     [error] = check(node, "--bootstrap-server", node.address)["errors"]
     assert "log.retention.ms=7200000000" in error and "'orders' is protected" in error
+    elsewhere = ["--bootstrap-server", node.address, "--override", f"log.dirs={home}/elsewhere"]
+    assert check(node, *elsewhere)["errors"] == [error]
+    node.run("setting", "set", "log.retention.ms=100d", "--broker", 1)
+    assert check(node, *elsewhere)["errors"] == [], "a stored value hides that of the file"
 
 
 @pytest.mark.settings("log.retention.hours=48", "message.max.bytes=5000")
