@@ -10,7 +10,7 @@ use crate::controller::ClusterImage;
 use crate::settings::{cluster_values, dynamic_values};
 use coreline_config::deletion::{is_protected, protected_message};
 use coreline_config::retention::{Sources, defaults_of_file};
-use coreline_config::tiering::URL;
+use coreline_config::tiering::{URL, is_enabled};
 use coreline_config::{AUTHORIZER_KEY, BrokerConfig, DynamicValues, Source, backup};
 use coreline_formats::ids::BrokerId;
 use coreline_formats::log::checked_lines::comment_for;
@@ -77,7 +77,8 @@ impl Protections {
         if self.has_store && config.quorum.is_broker && config.explicit(URL).is_none() {
             reasons.push(format!(
                 "the cluster uses an object store, but this broker lacks {URL}, so it would stop backups and tiering. Add the \
-                 settings of the store to its file. To go without the store, write the key with an empty value"
+                 settings of the store to its file. To go without the store, first disable tiered storage for every topic, \
+                 then write the key with an empty value"
             ));
         }
         if self.encryption.is_dropped_by(config.credential_keys.ids()) {
@@ -114,6 +115,15 @@ pub type TopicSettings<'a> = (&'a str, &'a BTreeMap<String, String>);
 /// Returns those of all topics.
 pub fn topic_settings(image: &ClusterImage) -> impl Iterator<Item = TopicSettings<'_>> {
     image.topics().map(|topic| (&*topic.name, &topic.configs))
+}
+
+/// Checks a broker that has no object store.
+///
+/// # Errors
+/// A topic is tiered.
+pub fn check_without_store<'a>(mut topics: impl Iterator<Item = TopicSettings<'a>>) -> Result<(), String> {
+    let tiered = topics.find(|(_, own)| is_enabled(own));
+    tiered.map_or(Ok(()), |(name, _)| Err(format!("topic {name} is tiered: set {URL} as on the other brokers")))
 }
 
 /// Compares the settings of a broker with the [note](retention_note) of those that it has applied before. Earlier releases

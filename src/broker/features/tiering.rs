@@ -4,6 +4,7 @@ use bytes::Bytes;
 use coreline_backup::{Archive, BackupError};
 use coreline_cluster::controller::object_store::may_have_objects;
 use coreline_cluster::controller::{Command, TopicImage};
+use coreline_cluster::protections::{check_without_store, topic_settings};
 use coreline_cluster::singleton_tasks::runner;
 use coreline_config::tiering::{CACHE_BYTES, COPY_RATE, FETCH_RATE, INTERVAL, URL, generation, is_enabled};
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
@@ -55,17 +56,15 @@ impl Feature for Tiering {
 /// Why the node must not start.
 pub(crate) fn start(shard: &Rc<Shard>, store: Option<SharedObjectStore>) -> Result<(), String> {
     let (runtime, image) = (&shard.runtime, shard.image());
-    let tiered = image.topics().find(|topic| is_enabled(&topic.configs));
     let Some(store) = store else {
         shard.store.use_tiers(None, runtime);
-        return tiered
-            .map_or(Ok(()), |topic| Err(format!("topic {} is tiered: set {URL} as on the other brokers", topic.name)));
+        return check_without_store(topic_settings(&image));
     };
     let setting = |key| shard.config.integer(key).unsigned_abs();
     // A share of 0 would stop all transfers.
     let share_of = |rate| (setting(rate) / shard.shards as u64).max(1);
     let options = Options {
-        has_tiered_topics: tiered.is_some(),
+        has_tiered_topics: image.topics().any(|topic| is_enabled(&topic.configs)),
         watches_store: shard.id == ShardId(0),
         keeps_backups: true,
         interval: Duration::from_millis(setting(INTERVAL)),

@@ -6,7 +6,7 @@ use super::{in_effect, zookeeper};
 use crate::kerberos_environment;
 use coreline_client::now_ms;
 use coreline_cluster::controller::required_levels::RELEASE;
-use coreline_cluster::protections::check_retention_of;
+use coreline_cluster::protections::{check_retention_of, check_without_store};
 use coreline_config::BrokerConfig;
 use coreline_config::shared_defaults;
 use coreline_node::security::tls::check_node_certificates;
@@ -53,6 +53,9 @@ impl Preview {
             self.notes.extend(admitted.and_then(|admitted| admitted.warning));
         }
         self.refusals.extend(facts.protections.dropped_by(config));
+        if config.quorum.is_broker && !config.has_object_store() {
+            self.passed(check_without_store(facts.each_topic()));
+        }
         let note = facts.retention_note.as_deref();
         self.passed(check_retention_of(facts.each_topic(), facts.dynamic(), config, note));
         if facts.is_down && note.is_none() && facts.topics.values().any(|is_protected| *is_protected) {

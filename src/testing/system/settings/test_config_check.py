@@ -38,6 +38,21 @@ def test_the_check_names_what_startup_refuses(node, home):
     assert attempt(BINARY, "config", "check", "--config", node.config, *elsewhere).returncode == 1, "nobody responds"
 
 
+def test_a_tiered_topic_needs_the_store(node, home):
+    node.stop()
+    (home / "bucket").mkdir()
+    node.configure({URL: f"file://{home}/bucket"})
+    node.start()
+    node.configure({URL: ""})
+    assert check(node)["errors"] == []
+    node.run("topic", "create", "orders", "--config", "remote.storage.enable=true")
+    [error] = check(node)["errors"]
+    assert check(node, "--bootstrap-server", node.address, "--override", f"log.dirs={home}/elsewhere")["errors"] == [error]
+    node.stop()
+    node.spawn()
+    assert node.wait() == 2 and error in node.output()
+
+
 def test_a_file_cannot_lower_the_retention_of_a_protected_topic(node):
     node.run("topic", "create", "orders", "--config", "coreline.deletion.protection=true")
     node.configure("log.retention.ms=30")
