@@ -14,13 +14,12 @@ use coreline_cluster::controller::{ClusterImage, ConfigResource, MetadataRecord}
 use coreline_cluster::settings::cluster_values;
 use coreline_config::racks::MIN_RACKS;
 use coreline_config::shared_defaults::BrokerDefaults;
-use coreline_config::{BrokerConfig, TOPIC_KEYS, broker_key, describe_topic};
+use coreline_config::{BrokerConfig, TOPIC_KEYS, broker_key, describe_topic, keys};
 use std::collections::BTreeMap;
 
 /// Values by the name of the broker setting.
 pub type Defaults = BTreeMap<String, String>;
 
-const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
 const CLEANUP_POLICY: &str = "log.cleanup.policy";
 /// A cluster with fewer brokers than these settings ask for could create no topic, or accept no write.
 const REPLICAS: [&str; 3] = ["default.replication.factor", "min.insync.replicas", "transaction.state.log.min.isr"];
@@ -35,7 +34,8 @@ pub fn effective(config: &BrokerConfig, image: &ClusterImage) -> Defaults {
     // The first synonym has the unit of the topic's setting.
     let of_topics =
         described.filter_map(|(key, described)| Some((key.synonyms.first()?.0.to_owned(), described.value?)));
-    of_topics.chain([(OFFSETS_RETENTION.to_owned(), config.integer(OFFSETS_RETENTION).to_string())]).collect()
+    let offsets = keys::OFFSETS_RETENTION_MINUTES;
+    of_topics.chain([(offsets.name.to_owned(), config.get(offsets).to_string())]).collect()
 }
 
 /// Returns what a backup records of a node: the [`effective`] defaults, and the other settings of the cluster that were chosen.
@@ -152,7 +152,7 @@ mod tests {
             (&[], &[("log.retention.bytes", "5")], &[("log.retention.bytes", "-1")], 0),
             (&[(CLEANUP_POLICY, "compact")], &[], &[(CLEANUP_POLICY, "compact")], 0),
             (&[], &[("log.retention.ms", "-1")], &[], 1),
-            (&[(OFFSETS_RETENTION, "99999"), ("min.insync.replicas", "3")], &[], &[], 2),
+            (&[(keys::OFFSETS_RETENTION_MINUTES.name, "99999"), ("min.insync.replicas", "3")], &[], &[], 2),
         ];
         for (old, new, expected, listed) in table {
             let (mut image, new) = (ClusterImage::default(), config(new));

@@ -5,8 +5,9 @@ use crate::permanent_errors::Rejection;
 use crate::s3::{self, Checksums, EntityTags};
 use bytes::Bytes;
 use coreline_config::BrokerConfig;
-use coreline_config::tiering::{
-    ACCESS_KEY, ACCOUNT_FILE, AMBIENT, CA_FILE, CHECKSUM, CREDENTIALS_FILE, ENDPOINT, PROXY, SECRET_KEY,
+use coreline_config::keys::{
+    self, REMOTE_STORAGE_ACCESS_KEY_ID, REMOTE_STORAGE_ENDPOINT, REMOTE_STORAGE_INSTANCE_CREDENTIALS,
+    REMOTE_STORAGE_SECRET_ACCESS_KEY,
 };
 use coreline_io::give_way;
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, Version};
@@ -38,23 +39,32 @@ pub(crate) struct Cloud {
 /// unless the settings allow it.
 fn client(config: &BrokerConfig, scheme: &str, bucket: &str, checksum: Option<Checksum>) -> Result<Client, String> {
     let setting = |key| crate::setting(config, key);
-    let is_ambient = config.flag(Default::default(), AMBIENT);
-    let (endpoint, keys) = (setting(ENDPOINT), setting(ACCESS_KEY).zip(setting(SECRET_KEY)));
+    let is_ambient = config.get(REMOTE_STORAGE_INSTANCE_CREDENTIALS);
+    let (endpoint, keys) = (
+        setting(REMOTE_STORAGE_ENDPOINT),
+        setting(REMOTE_STORAGE_ACCESS_KEY_ID).zip(setting(REMOTE_STORAGE_SECRET_ACCESS_KEY)),
+    );
     let (has_credentials, needed) = match scheme {
-        "gs" => (setting(ACCOUNT_FILE).is_some(), ACCOUNT_FILE.to_owned()),
-        "s3" if setting(CREDENTIALS_FILE).is_some() => (true, String::new()),
-        _ => (keys.is_some(), format!("{ACCESS_KEY} and {SECRET_KEY}")),
+        "gs" => (
+            setting(keys::REMOTE_STORAGE_SERVICE_ACCOUNT_FILE).is_some(),
+            keys::REMOTE_STORAGE_SERVICE_ACCOUNT_FILE.name.to_owned(),
+        ),
+        "s3" if setting(keys::REMOTE_STORAGE_CREDENTIALS_FILE).is_some() => (true, String::new()),
+        _ => (keys.is_some(), format!("{REMOTE_STORAGE_ACCESS_KEY_ID} and {REMOTE_STORAGE_SECRET_ACCESS_KEY}")),
     };
     if !has_credentials && !is_ambient {
-        return Err(format!("no credentials: set {needed}, or {AMBIENT}=true to use those of the machine"));
+        return Err(format!(
+            "no credentials: set {needed}, or {REMOTE_STORAGE_INSTANCE_CREDENTIALS}=true to use those of the machine"
+        ));
     }
     let is_url =
         |text: &str| text.parse::<hyper::Uri>().is_ok_and(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
     if let Some(other) = endpoint.filter(|endpoint| !is_url(endpoint)) {
-        return Err(format!("{ENDPOINT} must be an http:// or https:// address, but is {other}"));
+        return Err(format!("{REMOTE_STORAGE_ENDPOINT} must be an http:// or https:// address, but is {other}"));
     }
     let is_plain = endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"));
-    let connector = Connector::new(setting(CA_FILE), endpoint, setting(PROXY))?;
+    let connector =
+        Connector::new(setting(keys::REMOTE_STORAGE_CA_FILE), endpoint, setting(keys::REMOTE_STORAGE_PROXY_URL))?;
     // Few retries: the callers back off, and read the manifest again.
     let backoff = BackoffConfig { max_backoff: Duration::from_secs(2), ..BackoffConfig::default() };
     let retry = RetryConfig { backoff, max_retries: 3, retry_timeout: Duration::from_secs(30) };
@@ -67,7 +77,9 @@ fn client(config: &BrokerConfig, scheme: &str, bucket: &str, checksum: Option<Ch
         "gs" => {
             let mut gs =
                 if is_ambient { GoogleCloudStorageBuilder::from_env() } else { GoogleCloudStorageBuilder::new() };
-            gs = setting(ACCOUNT_FILE).into_iter().fold(gs, GoogleCloudStorageBuilder::with_service_account_path);
+            gs = setting(keys::REMOTE_STORAGE_SERVICE_ACCOUNT_FILE)
+                .into_iter()
+                .fold(gs, GoogleCloudStorageBuilder::with_service_account_path);
             gs = endpoint.into_iter().fold(gs, GoogleCloudStorageBuilder::with_base_url).with_bucket_name(bucket);
             // Bulk deletes use the JSON API. All other requests need only the XML API, and an endpoint may offer no more.
             gs = gs.with_disable_bulk_delete(true);
@@ -75,8 +87,8 @@ fn client(config: &BrokerConfig, scheme: &str, bucket: &str, checksum: Option<Ch
         }
         _ => {
             let mut az = if is_ambient { MicrosoftAzureBuilder::from_env() } else { MicrosoftAzureBuilder::new() };
-            az = setting(ACCESS_KEY).into_iter().fold(az, MicrosoftAzureBuilder::with_account);
-            az = setting(SECRET_KEY).into_iter().fold(az, MicrosoftAzureBuilder::with_access_key);
+            az = setting(REMOTE_STORAGE_ACCESS_KEY_ID).into_iter().fold(az, MicrosoftAzureBuilder::with_account);
+            az = setting(REMOTE_STORAGE_SECRET_ACCESS_KEY).into_iter().fold(az, MicrosoftAzureBuilder::with_access_key);
             az = endpoint.map(str::to_owned).into_iter().fold(az, MicrosoftAzureBuilder::with_endpoint);
             az = az.with_container_name(bucket).with_allow_http(is_plain);
             az.with_retry(retry).with_http_connector(connector).build().map(|store| Arc::new(store) as Client)
@@ -112,7 +124,7 @@ impl Cloud {
             ));
         }
         let prefix = Path::parse(prefix).map_err(|error| format!("invalid prefix: {error}"))?;
-        let has_checksums = scheme == "s3" && config.flag(Default::default(), CHECKSUM);
+        let has_checksums = scheme == "s3" && config.get(keys::REMOTE_STORAGE_CHECKSUM_ENABLE);
         // The signature needs this digest anyway.
         let with_header = has_checksums.then(|| client(config, scheme, bucket, Some(Checksum::SHA256))).transpose()?;
         let checksums = with_header.map(Checksums::new).map(Arc::new);

@@ -1,7 +1,7 @@
 //! Lets `object_store` use the HTTP client of the rest of the broker, with the CAs and the proxy of the store's settings.
 
 use crate::permanent_errors::Rejection;
-use coreline_config::tiering::PROXY;
+use coreline_config::keys::REMOTE_STORAGE_PROXY_URL;
 use coreline_http_client::{Client, Limits, Proxy, Via, is_plain};
 use coreline_security::tls_config::SYSTEM_AUTHORITIES;
 use http_body_util::BodyExt;
@@ -37,7 +37,8 @@ impl Connector {
     /// Trusts the CAs in `ca_file`, or those of the system. An endpoint with plain HTTP needs none.
     pub(crate) fn new(ca_file: Option<&str>, endpoint: Option<&str>, proxy: Option<&str>) -> Result<Self, String> {
         // The error does not repeat the URL, because that may contain a password.
-        let invalid = || format!("{PROXY}: expected http://host:port or http://user:password@host:port");
+        let invalid =
+            || format!("{REMOTE_STORAGE_PROXY_URL}: expected http://host:port or http://user:password@host:port");
         let proxy = proxy.map(|url| Proxy::parse(url).ok_or_else(invalid)).transpose()?;
         let endpoint = endpoint.and_then(|endpoint| endpoint.parse::<Uri>().ok());
         let mut roots = RootCertStore::empty();

@@ -18,15 +18,16 @@ mod s3;
 mod server_tests;
 mod turns;
 
-use coreline_config::BrokerConfig;
-use coreline_config::tiering::{KMS_KEY, URL};
+use coreline_config::keys::{self, REMOTE_STORAGE_SSE_KMS_KEY_ID};
+use coreline_config::tiering::URL;
+use coreline_config::{BrokerConfig, Key};
 use coreline_io::objects::SharedObjectStore;
 use std::path::Path;
 use std::sync::Arc;
 
 /// Returns the value of a setting, unless it is empty.
-fn setting<'a>(config: &'a BrokerConfig, key: &str) -> Option<&'a str> {
-    config.explicit(key).map(str::trim).filter(|value| !value.is_empty())
+fn setting<T>(config: &BrokerConfig, key: Key<T>) -> Option<&str> {
+    config.explicit(key.name).map(str::trim).filter(|value| !value.is_empty())
 }
 
 /// Opens the object store that the settings name, without a request to it. Returns `None` if they name none.
@@ -38,9 +39,11 @@ pub fn open(config: &BrokerConfig) -> Result<Option<SharedObjectStore>, String> 
     if !config.has_object_store() {
         return Ok(None);
     }
-    let url = config.text(URL);
-    if setting(config, KMS_KEY).is_some() && !url.trim().starts_with("s3://") {
-        return Err(format!("{KMS_KEY} is only for s3://. Remove it, and set the key in the store itself"));
+    let url = config.get(keys::REMOTE_STORAGE_URL).unwrap_or_default();
+    if setting(config, REMOTE_STORAGE_SSE_KMS_KEY_ID).is_some() && !url.trim().starts_with("s3://") {
+        return Err(format!(
+            "{REMOTE_STORAGE_SSE_KMS_KEY_ID} is only for s3://. Remove it, and set the key in the store itself"
+        ));
     }
     let opened =
         match url.trim().split_once("://") {
@@ -59,19 +62,33 @@ pub fn open(config: &BrokerConfig) -> Result<Option<SharedObjectStore>, String> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_config::tiering::{ACCESS_KEY, CREDENTIALS_FILE, ENDPOINT, PATH_STYLE, PROXY, SECRET_KEY};
 
     type Settings<'a> = &'a [(&'a str, &'a str)];
 
     /// Opening makes no request. The endpoint is on loopback all the same.
     #[test]
     fn incomplete_settings_are_refused_with_advice() {
-        let keys = [(ACCESS_KEY, "id"), (SECRET_KEY, "c2VjcmV0")];
+        let keys = [
+            (keys::REMOTE_STORAGE_ACCESS_KEY_ID.name, "id"),
+            (keys::REMOTE_STORAGE_SECRET_ACCESS_KEY.name, "c2VjcmV0"),
+        ];
         let table: [(&str, Settings<'_>, &str); 15] = [
-            ("az://container", &[keys[0], keys[1], (KMS_KEY, "key")], "only for s3://"),
-            ("s3://bucket", &[(CREDENTIALS_FILE, "/no/such/file")], "cannot read /no/such/file"),
-            ("s3://bucket", &[keys[0], keys[1], (PROXY, "socks5://127.0.0.1:1")], "expected http://host:port"),
-            ("s3://bucket", &[keys[0], keys[1], (PATH_STYLE, "false")], "requires a host name"),
+            ("az://container", &[keys[0], keys[1], (REMOTE_STORAGE_SSE_KMS_KEY_ID.name, "key")], "only for s3://"),
+            (
+                "s3://bucket",
+                &[(keys::REMOTE_STORAGE_CREDENTIALS_FILE.name, "/no/such/file")],
+                "cannot read /no/such/file",
+            ),
+            (
+                "s3://bucket",
+                &[keys[0], keys[1], (keys::REMOTE_STORAGE_PROXY_URL.name, "socks5://127.0.0.1:1")],
+                "expected http://host:port",
+            ),
+            (
+                "s3://bucket",
+                &[keys[0], keys[1], (keys::REMOTE_STORAGE_PATH_STYLE_ACCESS.name, "false")],
+                "requires a host name",
+            ),
             ("bucket", &[], "expected s3://"),
             ("file://relative", &[], "expected s3://"),
             ("file:///no/such/directory", &[], "create it"),
@@ -85,7 +102,7 @@ mod tests {
             ("az://container", &keys, ""),
         ];
         for (url, more, expected) in table {
-            let settings = [&[(URL, url), (ENDPOINT, "http://127.0.0.1:1")], more].concat();
+            let settings = [&[(URL, url), (keys::REMOTE_STORAGE_ENDPOINT.name, "http://127.0.0.1:1")], more].concat();
             let settings = settings.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
             let said = open(&BrokerConfig::from_settings(settings).expect("valid")).err().unwrap_or_default();
             assert!(said.contains(expected) && said.is_empty() == expected.is_empty(), "{url}: {said}");

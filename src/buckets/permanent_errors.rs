@@ -2,7 +2,7 @@
 //!
 //! Only the code and the message of a response are kept: the rest of it may repeat a session token.
 
-use coreline_config::tiering::{ENDPOINT, REGION};
+use coreline_config::keys::{REMOTE_STORAGE_ENDPOINT, REMOTE_STORAGE_REGION};
 use hyper::{HeaderMap, StatusCode};
 use std::error::Error;
 use std::fmt;
@@ -55,8 +55,14 @@ impl Rejection {
         let region = headers.get("x-amz-bucket-region").and_then(|region| region.to_str().ok());
         match region.or_else(|| element(&body, "Region")) {
             _ if !is_elsewhere => {}
-            Some(region) => message += &format!(". The bucket is in another region: set {REGION}={region}"),
-            None => message += &format!(". The bucket is in another region: check {REGION} and {ENDPOINT}"),
+            Some(region) => {
+                message += &format!(". The bucket is in another region: set {REMOTE_STORAGE_REGION}={region}")
+            }
+            None => {
+                message += &format!(
+                    ". The bucket is in another region: check {REMOTE_STORAGE_REGION} and {REMOTE_STORAGE_ENDPOINT}"
+                )
+            }
         }
         let is_passing = code.is_some_and(|code| PASSING.iter().any(|part| code.contains(part)));
         Some(Self { is_lasting: !is_passing, is_beyond_end: status == StatusCode::RANGE_NOT_SATISFIABLE, message })

@@ -4,8 +4,8 @@ use crate::cloud::Client;
 use crate::permanent_errors::Rejection;
 use crate::setting;
 use crate::turns::S3Crypto;
-use coreline_config::tiering::{
-    ACCESS_KEY, AMBIENT, CREDENTIALS_FILE, ENDPOINT, KMS_KEY, PATH_STYLE, REGION, SECRET_KEY, SESSION_TOKEN,
+use coreline_config::keys::{
+    self, REMOTE_STORAGE_CREDENTIALS_FILE, REMOTE_STORAGE_ENDPOINT, REMOTE_STORAGE_PATH_STYLE_ACCESS,
 };
 use coreline_config::{BrokerConfig, parse_properties};
 use coreline_formats::text::decode;
@@ -25,24 +25,30 @@ const STALE_TAG: &str = "00000000000000000000000000000001";
 
 /// Applies the settings. The caller has checked that there are credentials.
 pub(crate) fn builder(config: &BrokerConfig, bucket: &str) -> Result<AmazonS3Builder, String> {
-    let (setting, flag) = (|key| setting(config, key), |key| config.flag(Default::default(), key));
-    let mut s3 = if flag(AMBIENT) { AmazonS3Builder::from_env() } else { AmazonS3Builder::new() };
-    if let Some(path) = setting(CREDENTIALS_FILE) {
+    let setting = |key| setting(config, key);
+    let mut s3 = if config.get(keys::REMOTE_STORAGE_INSTANCE_CREDENTIALS) {
+        AmazonS3Builder::from_env()
+    } else {
+        AmazonS3Builder::new()
+    };
+    if let Some(path) = setting(REMOTE_STORAGE_CREDENTIALS_FILE) {
         let last = Mutex::new((Instant::now(), read_credentials(path)?));
         s3 = s3.with_credentials(Arc::new(CredentialsFile { path: path.to_owned(), last }));
-    } else if let Some((id, secret)) = setting(ACCESS_KEY).zip(setting(SECRET_KEY)) {
+    } else if let Some((id, secret)) =
+        setting(keys::REMOTE_STORAGE_ACCESS_KEY_ID).zip(setting(keys::REMOTE_STORAGE_SECRET_ACCESS_KEY))
+    {
         s3 = s3.with_access_key_id(id).with_secret_access_key(secret);
-        s3 = setting(SESSION_TOKEN).into_iter().fold(s3, AmazonS3Builder::with_token);
+        s3 = setting(keys::REMOTE_STORAGE_SESSION_TOKEN).into_iter().fold(s3, AmazonS3Builder::with_token);
     }
-    if flag(PATH_STYLE) {
-        s3 = setting(ENDPOINT).into_iter().fold(s3, AmazonS3Builder::with_endpoint);
+    if config.get(REMOTE_STORAGE_PATH_STYLE_ACCESS) {
+        s3 = setting(REMOTE_STORAGE_ENDPOINT).into_iter().fold(s3, AmazonS3Builder::with_endpoint);
     } else {
-        let endpoint = setting(ENDPOINT).map(|endpoint| virtual_host(endpoint, bucket)).transpose()?;
+        let endpoint = setting(REMOTE_STORAGE_ENDPOINT).map(|endpoint| virtual_host(endpoint, bucket)).transpose()?;
         s3 = endpoint.into_iter().fold(s3.with_virtual_hosted_style_request(true), AmazonS3Builder::with_endpoint);
     }
     // Without the setting, the region is that of the environment, or us-east-1.
-    s3 = setting(REGION).into_iter().fold(s3, AmazonS3Builder::with_region);
-    s3 = setting(KMS_KEY).into_iter().fold(s3, AmazonS3Builder::with_sse_kms_encryption);
+    s3 = crate::setting(config, keys::REMOTE_STORAGE_REGION).into_iter().fold(s3, AmazonS3Builder::with_region);
+    s3 = setting(keys::REMOTE_STORAGE_SSE_KMS_KEY_ID).into_iter().fold(s3, AmazonS3Builder::with_sse_kms_encryption);
     Ok(s3.with_crypto_provider(Arc::new(S3Crypto)).with_bucket_name(bucket).with_disable_bulk_delete(true))
 }
 
@@ -50,14 +56,16 @@ fn virtual_host(endpoint: &str, bucket: &str) -> Result<String, String> {
     let is_name =
         |uri: hyper::Uri| uri.host().is_some_and(|host| host.trim_matches(['[', ']']).parse::<IpAddr>().is_err());
     if !endpoint.parse().is_ok_and(is_name) {
-        return Err(format!("{PATH_STYLE}=false requires a host name in {ENDPOINT}, but that is {endpoint}"));
+        return Err(format!(
+            "{REMOTE_STORAGE_PATH_STYLE_ACCESS}=false requires a host name in {REMOTE_STORAGE_ENDPOINT}, but that is {endpoint}"
+        ));
     }
     Ok(endpoint.trim_end_matches('/').replacen("://", &format!("://{bucket}."), 1))
 }
 
 /// Reads the default profile. The lines of a profile are properties.
 fn read_credentials(path: &str) -> Result<Arc<AwsCredential>, String> {
-    let unreadable = |why: String| format!("{CREDENTIALS_FILE}: cannot read {path}: {why}");
+    let unreadable = |why: String| format!("{REMOTE_STORAGE_CREDENTIALS_FILE}: cannot read {path}: {why}");
     let bytes = std::fs::read(path).map_err(|error| unreadable(error.to_string()))?;
     let text = decode(&bytes).map_err(|error| unreadable(error.to_string()))?;
     let lines = text.lines().map(str::trim).skip_while(|line| *line != "[default]").skip(1);
@@ -69,7 +77,7 @@ fn read_credentials(path: &str) -> Result<Arc<AwsCredential>, String> {
         Some(line.value.trim().to_owned()).filter(|v| !v.is_empty() && v.bytes().all(|byte| byte.is_ascii_graphic()))
     };
     let (key_id, secret_key) = value("aws_access_key_id").zip(value("aws_secret_access_key")).ok_or_else(|| {
-        format!("{CREDENTIALS_FILE}: expected [default] with aws_access_key_id and aws_secret_access_key in {path}")
+        format!("{REMOTE_STORAGE_CREDENTIALS_FILE}: expected [default] with aws_access_key_id and aws_secret_access_key in {path}")
     })?;
     Ok(Arc::new(AwsCredential { key_id, secret_key, token: value("aws_session_token") }))
 }

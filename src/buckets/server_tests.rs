@@ -1,11 +1,8 @@
 //! The S3 client against a server on 127.0.0.1 that gives prepared responses. All credentials are set, so that the client asks
 //! nobody else.
 
-use coreline_config::BrokerConfig;
-use coreline_config::tiering::{
-    ACCESS_KEY, CA_FILE, CHECKSUM, CREDENTIALS_FILE, ENDPOINT, KMS_KEY, PATH_STYLE, PROXY, SECRET_KEY, SESSION_TOKEN,
-    URL,
-};
+use coreline_config::tiering::URL;
+use coreline_config::{BrokerConfig, keys};
 use coreline_io::objects::{Condition, ObjectError, SharedObjectStore, Version};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener};
@@ -55,7 +52,12 @@ impl Server {
 
     fn client(&self, more: &[(&str, &str)]) -> SharedObjectStore {
         let endpoint = format!("http://{}", self.address);
-        let usual = [(URL, "s3://b/p"), (ENDPOINT, &endpoint), (ACCESS_KEY, "id"), (SECRET_KEY, "secret")];
+        let usual = [
+            (URL, "s3://b/p"),
+            (keys::REMOTE_STORAGE_ENDPOINT.name, &endpoint),
+            (keys::REMOTE_STORAGE_ACCESS_KEY_ID.name, "id"),
+            (keys::REMOTE_STORAGE_SECRET_ACCESS_KEY.name, "secret"),
+        ];
         let usual = usual.iter().filter(|(key, _)| more.iter().all(|(other, _)| other != key));
         let settings = usual.chain(more).map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
         crate::open(&BrokerConfig::from_settings(settings).expect("valid")).expect("opened").expect("a store")
@@ -144,8 +146,15 @@ fn entity_tags_lose_their_quotes_only_for_a_server_that_rejects_the_right_one() 
 #[test]
 fn writes_have_the_headers_that_the_settings_ask_for() {
     let server = Server::start(&[OK, OK]);
-    put(&server.client(&[(KMS_KEY, "alias/a"), (SESSION_TOKEN, "token")]), None).expect("written");
-    put(&server.client(&[(CHECKSUM, "false")]), None).expect("written");
+    put(
+        &server.client(&[
+            (keys::REMOTE_STORAGE_SSE_KMS_KEY_ID.name, "alias/a"),
+            (keys::REMOTE_STORAGE_SESSION_TOKEN.name, "token"),
+        ]),
+        None,
+    )
+    .expect("written");
+    put(&server.client(&[(keys::REMOTE_STORAGE_CHECKSUM_ENABLE.name, "false")]), None).expect("written");
     let heads: Vec<String> = server.heads.try_iter().collect();
     let expected = [
         "x-amz-checksum-sha256: ",
@@ -204,7 +213,7 @@ fn credentials_follow_their_file_while_it_is_valid() {
         std::fs::write(file.path(), format!("{other}[default]\n{keys}\n{other}")).expect("written");
     };
     write("one==");
-    let store = server.client(&[(CREDENTIALS_FILE, file.path().to_str().expect("UTF-8"))]);
+    let store = server.client(&[(keys::REMOTE_STORAGE_CREDENTIALS_FILE.name, file.path().to_str().expect("UTF-8"))]);
     put(&store, None).expect("written");
     write("two");
     put(&store, None).expect("written");
@@ -218,7 +227,15 @@ fn a_proxy_forwards_plain_requests_to_a_virtual_host() {
     let proxy = Server::start(&[OK]);
     let (url, port) = (format!("http://user:p%40ss@{}", proxy.address), proxy.address.port());
     let endpoint = format!("http://localhost:{port}/");
-    put(&proxy.client(&[(PROXY, &url), (ENDPOINT, &endpoint), (PATH_STYLE, "false")]), None).expect("written");
+    put(
+        &proxy.client(&[
+            (keys::REMOTE_STORAGE_PROXY_URL.name, &url),
+            (keys::REMOTE_STORAGE_ENDPOINT.name, &endpoint),
+            (keys::REMOTE_STORAGE_PATH_STYLE_ACCESS.name, "false"),
+        ]),
+        None,
+    )
+    .expect("written");
     let head = proxy.heads.try_recv().expect("a request");
     assert!(head.starts_with(&format!("put http://b.localhost:{port}/p/k ")), "{head}");
     assert!(head.contains(&"proxy-authorization: Basic dXNlcjpwQHNz".to_lowercase()), "{head}");
@@ -230,8 +247,11 @@ fn a_proxy_tunnels_tls() {
         (Server::start(&[OK, (407, ""), (407, ""), (407, "")]), tempfile::NamedTempFile::new().expect("a file"));
     std::fs::write(authority.path(), AUTHORITY).expect("written");
     let (url, endpoint) = (format!("http://{}", proxy.address), format!("https://{}", proxy.address));
-    let store =
-        proxy.client(&[(PROXY, &url), (ENDPOINT, &endpoint), (CA_FILE, authority.path().to_str().expect("UTF-8"))]);
+    let store = proxy.client(&[
+        (keys::REMOTE_STORAGE_PROXY_URL.name, &url),
+        (keys::REMOTE_STORAGE_ENDPOINT.name, &endpoint),
+        (keys::REMOTE_STORAGE_CA_FILE.name, authority.path().to_str().expect("UTF-8")),
+    ]);
     let error = put(&store, None).expect_err("the server does not speak TLS");
     assert!(error.to_string().contains("responded to CONNECT") && error.to_string().contains("407"), "{error}");
     let head = proxy.heads.try_recv().expect("a request");

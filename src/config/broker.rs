@@ -2,19 +2,19 @@
 
 mod reader;
 
-use super::acl_keys::{authorizer, unused_acl_keys};
+use super::acls::{authorizer, unused_acl_keys};
+use super::connection_settings::listener_limit;
 use super::describe::DynamicValues;
 use super::http_listener::{self, HttpListener};
-use super::key_definition::{Kind, Rule};
+use super::keys;
 use super::listeners::{Endpoint, Listener, ListenerId};
-use super::oauth_keys::is_useless;
 use super::quorum::QuorumConfig;
-use super::quota_keys::listener_limit;
 use super::reload::Reloads;
-use super::security_keys::needs_secure_listener;
+use super::security_keys::{is_useless, needs_secure_listener};
+use super::typed_key::{FromText, Key};
 use super::unknown_key_checks::{Recognition, Unused, recognize_all};
 use super::unsupported_kafka_keys::key_of_listener;
-use super::value::{ConfigError, Value, parse_value};
+use super::value::ConfigError;
 use coreline_formats::log::log_config::Durability;
 use coreline_security::authorizer::AuthorizerRules;
 use coreline_security::delegation_token::TokenRules;
@@ -30,8 +30,8 @@ use std::time::Duration;
 /// The only value of `replica.selector.class` that has an effect.
 pub(super) const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-const CLIENT_AUTH: &str = "ssl.client.auth";
-const MAPPING_RULES: &str = "ssl.principal.mapping.rules";
+const CLIENT_AUTH: &str = keys::SSL_CLIENT_AUTH.name;
+const MAPPING_RULES: &str = keys::SSL_PRINCIPAL_MAPPING_RULES.name;
 
 /// What an idle core does (`coreline.poll`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -146,7 +146,7 @@ pub struct BrokerConfig {
     pub(super) several_dirs: Vec<PathBuf>,
     /// `num.partitions`.
     pub num_partitions: i32,
-    /// `auto.create.topics.enable` at startup. [`Self::flag`] has the value that counts.
+    /// `auto.create.topics.enable` at startup. [`Self::effective`] has the value that counts.
     pub auto_create_topics: bool,
     /// `delete.topic.enable`.
     pub delete_topics: bool,
@@ -321,9 +321,9 @@ impl BrokerConfig {
 
     /// Returns the settings of delegation tokens; `None` if there are no tokens.
     pub fn tokens(&self) -> Option<TokenRules> {
-        let secret_key = Secret::new(self.text("delegation.token.secret.key"));
-        let lifetime_ms_max = self.integer("delegation.token.max.lifetime.ms");
-        let renewed_for_ms = self.integer("delegation.token.expiry.time.ms");
+        let secret_key = Secret::new(self.get(keys::DELEGATION_TOKEN_SECRET_KEY).unwrap_or_default());
+        let lifetime_ms_max = self.get(keys::DELEGATION_TOKEN_MAX_LIFETIME_MS);
+        let renewed_for_ms = self.get(keys::DELEGATION_TOKEN_EXPIRY_TIME_MS);
         (!secret_key.expose().is_empty()).then_some(TokenRules { secret_key, lifetime_ms_max, renewed_for_ms })
     }
 
@@ -345,7 +345,7 @@ impl BrokerConfig {
         let uses_tickets = lets_in(|sasl| sasl.kerberos.is_some()) || logs_in(|login| login.kerberos.is_some());
         let has_ssl = listeners().any(|security| security.protocol == SecurityProtocol::Ssl);
         let maps_subjects = has_ssl || self.has_http_client_certificates();
-        let controllers = self.items("controller.listener.names");
+        let controllers = self.get(keys::CONTROLLER_LISTENER_NAMES);
         let open = self.listeners.iter().chain(&self.quorum.listener).map(|listener| &listener.name);
         let names = open.chain(self.closed_listeners.iter().map(|closed| &closed.key)).chain(&controllers);
         let names = names.map(|name| name.to_lowercase()).chain(serves_https.then(|| http_listener::NAME.to_owned()));
@@ -387,59 +387,28 @@ impl BrokerConfig {
 
     /// Returns true if consumers are sent to a replica in their own rack (`replica.selector.class`, KIP-392).
     pub fn selects_nearest_replica(&self) -> bool {
-        self.explicit("replica.selector.class") == Some(RACK_AWARE)
+        self.explicit(keys::REPLICA_SELECTOR_CLASS.name) == Some(RACK_AWARE)
     }
 
-    /// Returns the value of a numeric key without settings made at run time: as set, or the default. Keys that only one
-    /// place uses have no field here and are read with this method.
-    ///
-    /// # Panics
-    /// If the table has no numeric key with this name and a default.
-    pub fn integer(&self, key: &str) -> i64 {
-        Reader { explicit: self.texts() }.integer(key)
+    /// Returns the value of a key without settings made at run time: as set, or the default. Keys that only one place uses
+    /// have no field here and are read with this method.
+    pub fn get<T: FromText>(&self, key: Key<T>) -> T {
+        key.definition.value_in(self.texts())
     }
 
-    /// Returns the value of a list, as [`BrokerConfig::integer`] does for a number.
-    ///
-    /// # Panics
-    /// If the table has no list with this name and a default.
-    pub fn items(&self, key: &str) -> Vec<String> {
-        Reader { explicit: self.texts() }.list(key).unwrap_or_else(|| panic!("{key} is a list with a default"))
+    /// Returns the value of a key: as set at run time, else as set in the file, else the default.
+    pub fn effective<T: FromText>(&self, dynamic: DynamicValues<'_>, key: Key<T>) -> T {
+        dynamic.get(key.name).and_then(T::from_text).unwrap_or_else(|| self.get(key))
     }
 
-    /// Returns the value of a text key, as [`BrokerConfig::integer`] does for a number. Empty if the key is not set and
-    /// has no default.
-    ///
-    /// # Panics
-    /// If the table has no text with this name.
-    pub fn text(&self, key: &str) -> String {
-        match (Reader { explicit: self.texts() }).value(key) {
-            Some(Value::Text(text)) => text,
-            None => String::new(),
-            Some(other) => panic!("{key} is a text, not {other:?}"),
-        }
+    /// Returns the text of a key as it is set at run time, or else in the file.
+    pub(super) fn newest<'a>(&'a self, dynamic: DynamicValues<'a>, key: &str) -> Option<&'a str> {
+        dynamic.get(key).or_else(|| self.explicit(key))
     }
 
-    /// Returns the value of a boolean key: as set at run time, else as set in the file, else the default.
-    ///
-    /// # Panics
-    /// If the table has no key with this name.
-    pub fn flag(&self, dynamic: DynamicValues<'_>, key: &str) -> bool {
-        let set = [dynamic.broker, dynamic.default].into_iter().flatten().find_map(|values| values.get(key));
-        // Values were checked when they were set.
-        set.map_or_else(
-            || Reader { explicit: self.texts() }.boolean(key),
-            |text| matches!(parse_value(key, Kind::Boolean, Rule::Any, text), Ok(Value::Boolean(true))),
-        )
-    }
-
-    /// Returns the value of a numeric key, as [`BrokerConfig::flag`] does for a boolean one.
-    ///
-    /// # Panics
-    /// If the table has no numeric key with this name and a default.
-    pub fn effective_integer(&self, dynamic: DynamicValues<'_>, key: &str) -> i64 {
-        let set = [dynamic.broker, dynamic.default].into_iter().flatten().find_map(|values| values.get(key));
-        set.and_then(|text| text.trim().parse().ok()).unwrap_or_else(|| self.integer(key))
+    /// Returns `coreline.audit.enable`.
+    pub fn has_audit_log(&self) -> bool {
+        self.get(keys::AUDIT_ENABLE)
     }
 
     /// Returns the address that clients of a listener are told to connect to. `bound_port` is the port on which the broker
@@ -457,8 +426,8 @@ impl BrokerConfig {
     }
 }
 
-pub(super) fn parse_durability(text: Option<&str>) -> Durability {
-    if text == Some("written") { Durability::Written } else { Durability::Durable }
+pub(super) fn parse_durability(text: &str) -> Durability {
+    if text == "written" { Durability::Written } else { Durability::Durable }
 }
 
 #[doc(hidden)] // For the tests of other crates.
@@ -491,10 +460,7 @@ mod tests {
         assert_eq!((&config.cores, config.io_backend), (&CoreChoice::All, IoChoice::Auto));
         assert_eq!(config.connection_idle_ms, Some(600_000));
         assert_eq!(config.metrics_listener, None);
-        assert_eq!(
-            (config.text("replica.selector.class").as_str(), config.text("coreline.poll").as_str()),
-            ("", "never")
-        );
+        assert_eq!((config.get(keys::REPLICA_SELECTOR_CLASS), config.get(keys::POLL).as_str()), (None, "never"));
     }
 
     #[test]

@@ -1,9 +1,8 @@
 //! The node's compaction settings: those of `log.cleaner.*` that are not defaults of topics.
 
-use super::BrokerConfig;
 use super::describe::DynamicValues;
-use super::find_key::broker_key;
-use super::value::{Value, parse_value};
+use super::typed_key::Key;
+use super::{BrokerConfig, keys};
 
 /// Compaction settings of the whole node. Its shards share the buffers and the bandwidth.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -24,31 +23,16 @@ pub struct CleanerConfig {
 
 /// Returns the effective settings. Values set at run time take precedence over those set at start.
 pub fn resolve_cleaner(broker: &BrokerConfig, dynamic: DynamicValues<'_>) -> CleanerConfig {
-    let value = |name: &str| {
-        let key = broker_key(name).expect("a key of the table");
-        let set = [dynamic.broker, dynamic.default].into_iter().flatten().find_map(|values| values.get(name));
-        let text = set.map(String::as_str).or_else(|| broker.explicit(name)).or(key.default);
-        let value = parse_value(name, key.kind, key.rule, text.expect("it has a default"));
-        value.expect("values are checked when they are set")
-    };
-    let integer = |name: &str| match value(name) {
-        Value::Integer(n) => n.unsigned_abs(),
-        other => unreachable!("{name} is a number, not {other:?}"),
-    };
-    let double = |name: &str| match value(name) {
-        Value::Double(n) => n,
-        other => unreachable!("{name} is a number, not {other:?}"),
-    };
-    let dedupe = "log.cleaner.dedupe.buffer.size";
-    let is_set = broker.explicit(dedupe).is_some()
-        || [dynamic.broker, dynamic.default].into_iter().flatten().any(|values| values.contains_key(dedupe));
+    let integer = |key: Key<i64>| broker.effective(dynamic, key).unsigned_abs();
+    let dedupe = keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE;
+    let is_set = broker.newest(dynamic, dedupe.name).is_some();
     CleanerConfig {
-        backoff_ms: integer("log.cleaner.backoff.ms"),
+        backoff_ms: integer(keys::LOG_CLEANER_BACKOFF_MS),
         dedupe_buffer_bytes: broker.dedupe_bytes_planned.filter(|_| !is_set).unwrap_or_else(|| integer(dedupe)),
         dedupe_buffers: if is_set { 1 } else { broker.dedupe_buffers_planned },
-        io_buffer_bytes: integer("log.cleaner.io.buffer.size"),
-        load_factor: double("log.cleaner.io.buffer.load.factor"),
-        bytes_per_second: double("log.cleaner.io.max.bytes.per.second"),
+        io_buffer_bytes: integer(keys::LOG_CLEANER_IO_BUFFER_SIZE),
+        load_factor: broker.effective(dynamic, keys::LOG_CLEANER_IO_BUFFER_LOAD_FACTOR),
+        bytes_per_second: broker.effective(dynamic, keys::LOG_CLEANER_IO_MAX_BYTES_PER_SECOND),
     }
 }
 

@@ -1,7 +1,7 @@
-//! The configuration keys of client metrics (KIP-714): those of the broker, and those of a subscription.
+//! Subscriptions to client metrics (KIP-714), and their keys.
 
 use super::describe::{Described, Source, Synonym};
-use super::key_definition::{self, Definition, Kind, Rule};
+use super::key_definition::{Definition, Kind, Rule};
 use super::value::items;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::pattern::{Pattern, PatternError};
@@ -23,67 +23,21 @@ pub const SELECTORS: [&str; 6] = [
     "client_source_port",
 ];
 
-/// The keys of the broker.
-pub(super) const KEYS: &[Definition] = &[
-    key_definition::key(
-        "telemetry.max.bytes",
-        Kind::Int,
-        Some("1048576"),
-        Rule::AtLeast(1),
-        "The maximum size of the metrics that a client pushes at once, both before and after decompression. Values above 4 MiB count as 4 MiB.",
-    ),
-    key_definition::text(
-        "coreline.telemetry.otlp.endpoint",
-        None,
-        "The URL to which the metrics of clients are forwarded with OTLP over HTTP, such as http://collector:4318/v1/metrics. See client-metrics.md.",
-    ),
-    key_definition::key(
-        "coreline.telemetry.otlp.authorization",
-        Kind::Password,
-        None,
-        Rule::Any,
-        "The value of the Authorization header of requests to coreline.telemetry.otlp.endpoint.",
-    ),
-    key_definition::text(
-        "coreline.telemetry.otlp.ca.file",
-        None,
-        "A PEM file with the CA certificates for coreline.telemetry.otlp.endpoint. By default, those of the system are used.",
-    ),
-];
-
-const fn of_subscription(
-    name: &'static str,
-    kind: Kind,
-    default: &'static str,
-    rule: Rule,
-    doc: &'static str,
-) -> Definition {
-    Definition { name, kind, default: Some(default), rule, dynamic: true, doc }
-}
-
 /// The keys of a subscription.
 pub(super) const SUBSCRIPTION_KEYS: &[Definition] = &[
-    of_subscription(
-        "interval.ms",
-        Kind::Int,
-        "300000",
-        Rule::Between(100, 3_600_000),
-        "How often clients push their metrics. Values above the default count as the default.",
-    ),
-    of_subscription(
-        "match",
-        Kind::List,
-        "",
-        Rule::Any,
-        "Selects the clients, as SELECTOR=REGEX items that must all match. The selectors are client_instance_id, client_id, client_software_name, client_software_version, client_source_address and client_source_port. An empty list selects all clients.",
-    ),
-    of_subscription(
-        "metrics",
-        Kind::List,
-        "",
-        Rule::Any,
-        "The prefixes of the names of the metrics that clients push, or * for all metrics.",
-    ),
+    Definition::new("interval.ms", Kind::Int)
+        .with_default("300000")
+        .with_rule(Rule::Between(100, 3_600_000))
+        .with_doc("How often clients push their metrics. Values above the default count as the default.")
+        .dynamic(),
+    Definition::new("match", Kind::List)
+        .with_default("")
+        .with_doc("Selects the clients, as SELECTOR=REGEX items that must all match. The selectors are client_instance_id, client_id, client_software_name, client_software_version, client_source_address and client_source_port. An empty list selects all clients.")
+        .dynamic(),
+    Definition::new("metrics", Kind::List)
+        .with_default("")
+        .with_doc("The prefixes of the names of the metrics that clients push, or * for all metrics.")
+        .dynamic(),
 ];
 
 /// Returns the definition of a subscription's key.

@@ -7,6 +7,7 @@
 //! broker.rack=${file:/etc/coreline/place.properties:rack}
 //! ```
 
+use super::keys;
 use super::properties::read_properties;
 use super::security_keys::security_key;
 use super::value::{ConfigError, items};
@@ -17,7 +18,7 @@ use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
 /// The prefix of the settings that describe providers.
-pub(super) const PROVIDERS: &str = "config.providers";
+pub(super) const PROVIDERS: &str = keys::CONFIG_PROVIDERS.name;
 
 /// The package of the classes in [`Kind`].
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";

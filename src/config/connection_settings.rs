@@ -1,8 +1,12 @@
 //! Reads the settings about connections, `max.connection…`. `node/net/max_connections.rs` decides by them.
 
-use super::BrokerConfig;
+use super::find_key::broker_row;
+use super::key_definition::Definition;
 use super::listeners::{Listener, ListenerId};
+use super::typed_key::Key;
+use super::unsupported_kafka_keys::key_of_listener;
 use super::value::items;
+use super::{BrokerConfig, keys};
 use coreline_security::quota_throttling::{QuotaWindows, Windows};
 use coreline_security::settings::ListenerSecurity;
 use std::collections::BTreeMap;
@@ -68,20 +72,25 @@ pub(super) fn address_limits(text: &str) -> Option<BTreeMap<IpAddr, usize>> {
     items(text).map(pair).collect()
 }
 
+/// Returns the definition of `listener.name.NAME.KEY`, if the key is one of the limits that single listeners have.
+pub(super) fn listener_limit(key: &str) -> Option<&'static Definition> {
+    broker_row(key_of_listener(key)?).filter(|d| d.is_limit_of_listeners)
+}
+
 impl BrokerConfig {
     /// Returns the limits on the connections of clients.
     pub fn connection_rules(&self) -> ConnectionRules {
         let rules = |listener: &Listener| ListenerRules {
-            max: self.limit_of_listener(&listener.name, "max.connections").map_or(usize::MAX, |max| max as usize),
-            per_second: self.limit_of_listener(&listener.name, "max.connection.creation.rate").unwrap_or(u32::MAX),
+            max: self.limit_of_listener(&listener.name, keys::MAX_CONNECTIONS).map_or(usize::MAX, |max| max as usize),
+            per_second: self.limit_of_listener(&listener.name, keys::MAX_CONNECTION_CREATION_RATE).unwrap_or(u32::MAX),
             is_guarded: listener.security != ListenerSecurity::default(),
         };
         ConnectionRules {
             max: self.connections_max,
             possible: self.connections_possible,
-            per_second: self.number("max.connection.creation.rate"),
-            per_address: self.number("max.connections.per.ip") as usize,
-            addresses: address_limits(&self.text("max.connections.per.ip.overrides")).unwrap_or_default(),
+            per_second: self.number(keys::MAX_CONNECTION_CREATION_RATE),
+            per_address: self.number(keys::MAX_CONNECTIONS_PER_IP) as usize,
+            addresses: address_limits(&self.get(keys::MAX_CONNECTIONS_PER_IP_OVERRIDES)).unwrap_or_default(),
             listeners: self.listeners.iter().map(rules).collect(),
             for_brokers: (self.listeners.len() > 1 && !self.quorum.is_alone()).then_some(self.registered_listener),
             windows: self.quota_windows().clients,
@@ -89,22 +98,22 @@ impl BrokerConfig {
     }
 
     /// Returns the limit that a listener has for itself; `None` if it has none.
-    pub fn limit_of_listener(&self, listener: &str, key: &str) -> Option<u32> {
+    pub fn limit_of_listener(&self, listener: &str, key: Key<i64>) -> Option<u32> {
         // Values were checked when the settings were read.
         self.explicit(&format!("listener.name.{}.{key}", listener.to_lowercase()))?.parse().ok()
     }
 
     /// Returns the windows of quotas.
     pub fn quota_windows(&self) -> QuotaWindows {
-        let windows = |prefix: &str| Windows {
-            number: self.number(&format!("{prefix}quota.window.num")),
-            seconds: self.number(&format!("{prefix}quota.window.size.seconds")),
-        };
-        QuotaWindows { clients: windows(""), controller: windows("controller.") }
+        let windows = |number, seconds| Windows { number: self.number(number), seconds: self.number(seconds) };
+        QuotaWindows {
+            clients: windows(keys::QUOTA_WINDOW_NUM, keys::QUOTA_WINDOW_SIZE_SECONDS),
+            controller: windows(keys::CONTROLLER_QUOTA_WINDOW_NUM, keys::CONTROLLER_QUOTA_WINDOW_SIZE_SECONDS),
+        }
     }
 
-    fn number(&self, key: &str) -> u32 {
-        u32::try_from(self.integer(key)).expect("the rule keeps it positive")
+    fn number(&self, key: Key<i64>) -> u32 {
+        u32::try_from(self.get(key)).expect("the rule keeps it positive")
     }
 }
 

@@ -1,32 +1,17 @@
 //! The settings that guard against the deletion of a topic by mistake: protection, and the trash.
 
-use super::key_definition::{Definition, Kind, Rule, dynamic, key};
-use super::{BrokerConfig, DynamicValues, topic, topic_key};
+use super::{BrokerConfig, DynamicValues, keys, topic};
 use std::collections::BTreeMap;
 
 /// The topic setting with which deletions are refused.
-pub const PROTECTION: &str = "coreline.deletion.protection";
+pub const PROTECTION: &str = keys::topic::DELETION_PROTECTION.name;
 /// How long a deleted topic stays in the trash: a setting of brokers and of topics.
-pub const TRASH_MS: &str = "coreline.topic.trash.ms";
+pub const TRASH_MS: &str = keys::TOPIC_TRASH_MS.name;
 /// The free space below which a broker purges the trash.
-pub const MIN_FREE_PERCENT: &str = "coreline.topic.trash.min.free.percent";
+pub const MIN_FREE_PERCENT: &str = keys::TOPIC_TRASH_MIN_FREE_PERCENT.name;
 
 /// The settings that AlterConfigs keeps although it replaces all others. Tools that use it send only the settings that they know.
 pub const GUARDS: [&str; 2] = [PROTECTION, TRASH_MS];
-
-pub(super) const PROTECTION_DOC: &str = "Whether to refuse deleting the topic, deleting its records with DeleteRecords, and any change of a setting or a dynamic default that would delete its records sooner. Its current retention and compaction still apply.";
-pub(super) const TRASH_DOC: &str = "How long a deleted topic stays in the trash, from which coreline topic undelete brings it back. The value at the time of the deletion applies. 0 disables the trash.";
-
-pub(super) const KEYS: &[Definition] = &[
-    Definition { dynamic: true, ..key(TRASH_MS, Kind::Long, Some("0"), Rule::AtLeast(0), TRASH_DOC) },
-    dynamic(key(
-        MIN_FREE_PERCENT,
-        Kind::Int,
-        Some("5"),
-        Rule::Between(0, 100),
-        "While a log directory has less free space than this, topics that take space in it are purged from the trash, the largest first. 0 disables this.",
-    )),
-];
 
 impl crate::BrokerConfig {
     /// Returns `coreline.disk.reserve.bytes` for a disk of this size. By default, the trash is purged long before that is reached.
@@ -37,10 +22,10 @@ impl crate::BrokerConfig {
     /// As [`Self::disk_reserve`], with the settings that were made at run time.
     pub fn effective_disk_reserve(&self, dynamic: DynamicValues<'_>, size_bytes: u64) -> u64 {
         const DEFAULT_BYTES_MAX: u64 = 2 << 30;
-        let twice_percent = Some(self.effective_integer(dynamic, MIN_FREE_PERCENT).unsigned_abs())
+        let twice_percent = Some(self.effective(dynamic, keys::TOPIC_TRASH_MIN_FREE_PERCENT).unsigned_abs())
             .filter(|percent| (1..4).contains(percent));
         let default = (size_bytes / 200 * twice_percent.unwrap_or(4)).min(DEFAULT_BYTES_MAX);
-        u64::try_from(self.integer("coreline.disk.reserve.bytes")).unwrap_or(default)
+        u64::try_from(self.get(keys::DISK_RESERVE_BYTES)).unwrap_or(default)
     }
 }
 
@@ -65,7 +50,7 @@ pub fn protected_message(topic: &str) -> String {
 impl BrokerConfig {
     /// Returns the [`TRASH_MS`] of topics that have none of their own.
     pub fn trash_ms(&self, dynamic: DynamicValues<'_>) -> i64 {
-        let definition = topic_key(TRASH_MS).expect("a key of the table");
+        let definition = keys::topic::TOPIC_TRASH_MS.definition;
         topic::effective(definition, self, dynamic, &BTreeMap::new()).parse().expect("it was checked when it was set")
     }
 }

@@ -1,11 +1,11 @@
 //! Describes the settings of topics and brokers for DescribeConfigs: values, their sources and synonyms.
 
 use super::BrokerConfig;
-use super::all_broker_keys::BROKER_KEYS;
-use super::find_key::named_key;
-use super::key_definition::{Definition, Kind, Rule, TopicDefinition};
+use super::find_key::{broker_row, named_key};
+use super::key_definition::{Definition, Kind, TopicDefinition};
+use super::keys::BROKER_KEYS;
+use super::keys::topic::TOPIC_KEYS;
 use super::topic::{effective, sources};
-use super::topic_keys::TOPIC_KEYS;
 use super::unsupported_kafka_keys;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,6 +51,13 @@ pub struct DynamicValues<'a> {
     pub broker: Option<&'a BTreeMap<String, String>>,
     /// Values for all brokers.
     pub default: Option<&'a BTreeMap<String, String>>,
+}
+
+impl<'a> DynamicValues<'a> {
+    /// Returns the text of a key for this broker, or else for all brokers.
+    pub(super) fn get(self, key: &str) -> Option<&'a str> {
+        [self.broker, self.default].into_iter().flatten().find_map(|values| values.get(key)).map(String::as_str)
+    }
 }
 
 /// A value for a key from one source. The first synonym of a key is the effective value.
@@ -118,7 +125,7 @@ pub fn describe_topic(
 }
 
 fn default_of(name: &str) -> Option<&'static str> {
-    BROKER_KEYS.iter().find(|d| d.name == name).and_then(|d| d.default)
+    broker_row(name)?.default
 }
 
 /// Returns the text that a key was set to at the start. Some keys have an older name, which may have been used instead.
@@ -162,7 +169,7 @@ pub fn describe_broker(broker: &BrokerConfig, dynamic: DynamicValues<'_>) -> Vec
     let is_set = |name: &&str| [dynamic.broker, dynamic.default].iter().flatten().any(|set| set.contains_key(*name));
     let unread = unsupported_kafka_keys::names().filter(is_set).map(|name| {
         let doc = "Accepted, but has no effect in Coreline.";
-        entry(name.into(), &Definition { name, kind: Kind::String, default: None, rule: Rule::Any, dynamic: true, doc })
+        entry(name.into(), &Definition::new(name, Kind::String).with_doc(doc).dynamic())
     });
     let set: BTreeSet<&String> =
         [dynamic.broker, dynamic.default].into_iter().flatten().flat_map(BTreeMap::keys).collect();

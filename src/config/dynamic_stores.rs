@@ -1,40 +1,11 @@
-//! The key stores and trust stores of listeners as dynamic settings of one broker (KIP-226), and the keys that encrypt
-//! credentials in the metadata.
+//! The key stores and trust stores of listeners as dynamic settings of one broker (KIP-226).
 
-use super::BrokerConfig;
 use super::http_listener;
-use super::key_definition::{Definition, Kind, Rule, key};
 use super::security_keys::{security_default, security_key};
-use coreline_security::keyring::{self, Place};
+use super::{BrokerConfig, keys};
+use coreline_security::keyring::Place;
 use coreline_security::settings::{Stores, TlsSettings};
 use std::collections::BTreeMap;
-
-/// Whether a dynamic key store may change the principal with which a node authenticates to others.
-pub const ALLOW_DN_CHANGES: &str = "ssl.allow.dn.changes";
-
-pub(super) const KEYS: &[Definition] = &[
-    key(
-        ALLOW_DN_CHANGES,
-        Kind::Boolean,
-        Some("false"),
-        Rule::Any,
-        "Whether a dynamic change of a key store may change the distinguished name with which this node authenticates to other nodes.",
-    ),
-    key(
-        keyring::KEY,
-        Kind::Password,
-        None,
-        Rule::Any,
-        "The key that encrypts credentials in the metadata and in backups: at least 32 random characters. It is used once all nodes have it. See secrets.md.",
-    ),
-    key(
-        keyring::OLD_KEYS,
-        Kind::Password,
-        None,
-        Rule::Any,
-        "Earlier encryption keys, separated by commas. They only decrypt, during a rotation and after the restore of an older backup.",
-    ),
-];
 
 /// Returns true for a setting of a key store or a trust store, without the prefix of a listener.
 pub(super) fn is_store_setting(name: &str) -> bool {
@@ -72,7 +43,7 @@ impl BrokerConfig {
         let servers = listeners.map(|listener| (Some(listener.name.clone()), &listener.security.tls, false));
         let http = self.http_listener.iter().map(|http| (Some(http_listener::NAME.to_owned()), &http.tls, false));
         let of_brokers = self.listeners.get(self.registered_listener.0).map(|listener| listener.name.clone());
-        let of_controllers = self.items("controller.listener.names").into_iter().next();
+        let of_controllers = self.get(keys::CONTROLLER_LISTENER_NAMES).into_iter().next();
         let clients = [(of_brokers, &self.to_brokers.tls, true), (of_controllers, &self.to_controllers.tls, true)];
         let all = servers.chain(http).chain(clients);
         all.filter_map(|(name, tls, is_client)| {

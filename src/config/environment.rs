@@ -8,14 +8,15 @@
 
 use super::config_providers::VariableSource;
 use super::explain::{Origin, Setting};
+use super::keys;
 use super::properties::parse_properties;
 use super::unknown_key_checks::is_setting;
 use std::collections::BTreeMap;
 use std::path::Path;
 
 const PREFIX: &str = "KAFKA_";
-const LISTENERS: &str = "listeners";
-const ADVERTISED: &str = "advertised.listeners";
+const LISTENERS: &str = keys::LISTENERS.name;
+const ADVERTISED: &str = keys::ADVERTISED_LISTENERS.name;
 
 /// Where the images expect certificates and passwords.
 const SECRETS: &str = "/etc/kafka/secrets";

@@ -1,13 +1,13 @@
 //! Explains the settings of a node that need not run: the effective value of each key, and where it comes from.
 
-use super::BrokerConfig;
-use super::all_broker_keys::BROKER_KEYS;
 use super::describe::Source;
 use super::key_definition::Kind;
+use super::keys::BROKER_KEYS;
 use super::topic::in_effect;
 use super::unknown_key_checks::key_of_one;
 use super::unsupported_kafka_keys::is_secret;
 use super::value::HIDDEN;
+use super::{BrokerConfig, keys};
 use std::collections::BTreeMap;
 
 /// Where a value comes from.
@@ -97,9 +97,9 @@ pub fn explain(config: &BrokerConfig, settings: &[Setting]) -> Vec<Explained> {
 /// Returns the value of a key that is not set, if another key gives it, and that key.
 fn by_synonym(config: &BrokerConfig, key: &str) -> Option<(&'static str, String)> {
     match key {
-        "node.id" => config.explicit("broker.id").map(|id| ("broker.id", id.to_owned())),
+        "node.id" => config.explicit(keys::BROKER_ID.name).map(|id| ("broker.id", id.to_owned())),
         "broker.id" => Some(("node.id", config.node_id.to_string())),
-        "log.dirs" => config.explicit("log.dir").map(|dir| ("log.dir", dir.to_owned())),
+        "log.dirs" => config.explicit(keys::LOG_DIR.name).map(|dir| ("log.dir", dir.to_owned())),
         "log.dir" => Some(("log.dirs", config.log_dirs()[0].display().to_string())),
         "advertised.listeners" => {
             let told = config.listeners.iter().chain(&config.quorum.listener).map(|listener| {

@@ -1,8 +1,8 @@
 //! Finds the definition of a key by its name, or an error that helps to correct the name.
 
-use super::all_broker_keys::BROKER_KEYS;
-use super::key_definition::{Definition, TopicDefinition};
-use super::topic_keys::TOPIC_KEYS;
+use super::key_definition::{Definition, KeyScope, TopicDefinition};
+use super::keys::BROKER_KEYS;
+use super::keys::topic::TOPIC_KEYS;
 use super::unsupported_kafka_keys;
 use super::value::ConfigError;
 use strsim::levenshtein;
@@ -19,7 +19,24 @@ pub fn broker_key(name: &str) -> Result<&'static Definition, ConfigError> {
         Some(why) => ConfigError::Unsupported { key: name.to_owned(), why },
         None => unknown(name),
     };
-    BROKER_KEYS.iter().find(|d| d.name == name).ok_or_else(missing)
+    broker_row(name).ok_or_else(missing)
+}
+
+/// As [`broker_key`], without the search for a similar name.
+pub(super) fn broker_row(name: &str) -> Option<&'static Definition> {
+    BROKER_KEYS.iter().find(|d| d.name == name)
+}
+
+/// Returns true for a dynamic key that can be stored only for all brokers, and that AlterConfigs keeps.
+pub fn is_only_for_all_brokers(name: &str) -> bool {
+    broker_row(name).is_some_and(|key| key.is_only_for_all_brokers)
+}
+
+impl KeyScope {
+    /// Returns the scope of a key of [`BROKER_KEYS`]; `None` for any other name.
+    pub fn of(name: &str) -> Option<Self> {
+        broker_row(name).map(|key| key.scope)
+    }
 }
 
 /// Returns the definition of a dynamic key of brokers that contains a name: that of a listener, or of a policy.
@@ -76,7 +93,8 @@ fn nearest_of(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::parse_value;
+    use crate::{Kind, parse_value};
+    use coreline_security::roles;
     use std::collections::BTreeSet;
 
     #[test]
@@ -93,9 +111,31 @@ mod tests {
         let mut seen = BTreeSet::new();
         assert_eq!(broker_names().find(|name| !seen.insert(*name)), None, "a key is in two tables");
         for t in TOPIC_KEYS {
+            assert!(t.key.default.is_some() && !t.key.doc.is_empty(), "{} needs a default and a text", t.key.name);
             for (synonym, _) in t.synonyms {
                 broker_key(synonym).expect("a synonym is a broker's key");
             }
+        }
+    }
+
+    #[test]
+    fn all_units_of_a_setting_have_one_scope() {
+        for topic in TOPIC_KEYS {
+            let same = |pair: &[(&str, i64)]| KeyScope::of(pair[0].0) == KeyScope::of(pair[1].0);
+            assert!(topic.synonyms.windows(2).all(same), "{}", topic.key.name);
+        }
+    }
+
+    #[test]
+    fn the_api_neither_changes_security_nor_moves_the_store() {
+        for key in BROKER_KEYS.iter().filter(|key| key.dynamic) {
+            // These 2 need the permission that ACLs need.
+            let is_security = key.scope == KeyScope::Security && !roles::SETTINGS.contains(&key.name);
+            let is_of_store = key.name.starts_with("coreline.remote.storage.");
+            assert!(!is_security && !is_of_store && key.kind != Kind::Password, "{}", key.name);
+        }
+        for key in BROKER_KEYS.iter().filter(|key| key.is_only_for_all_brokers) {
+            assert!(key.dynamic && key.scope != KeyScope::Node, "{}", key.name);
         }
     }
 

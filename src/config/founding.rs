@@ -1,45 +1,23 @@
 //! The settings of clusters that `coreline cluster init` has made.
 
-use super::BrokerConfig;
 use super::alter::{AlterOperation, Scope, alter};
 use super::find_key::broker_key;
-use super::key_definition::{Definition, Kind, Rule, key, text};
+use super::key_definition::Kind;
 use super::unsupported_kafka_keys::RETIRED;
+use super::{BrokerConfig, keys};
 use std::collections::BTreeMap;
 use std::path::Path;
 
 /// The id of the cluster that an initial voter may found.
-pub const CLUSTER_ID: &str = "coreline.founding.cluster.id";
+pub const CLUSTER_ID: &str = keys::FOUNDING_CLUSTER_ID.name;
 /// The SCRAM credentials with which the cluster begins.
-pub const USERS: &str = "coreline.founding.users";
+pub const USERS: &str = keys::FOUNDING_USERS.name;
 /// The dynamic defaults with which the cluster begins.
-pub const SETTINGS: &str = "coreline.founding.settings";
+pub const SETTINGS: &str = keys::FOUNDING_SETTINGS.name;
 /// The file beside the configuration file that allows that, until the node removes it.
 pub const MARKER: &str = "new-cluster";
 /// Stands for the directory of a node's file in its values, so that the file and its certificates can be copied anywhere.
 pub const FOLDER: &str = "${config.dir}";
-
-pub(super) const KEYS: &[Definition] = &[
-    text(
-        CLUSTER_ID,
-        None,
-        "The cluster ID with which a node in controller.quorum.voters formats its empty data directory, if it can remove the file new-cluster beside its configuration file and no other voter has a cluster. coreline cluster init sets it.",
-    ),
-    key(
-        USERS,
-        Kind::Password,
-        None,
-        Rule::Any,
-        "The SCRAM credentials with which the cluster in coreline.founding.cluster.id begins, in the form of --add-scram and separated by semicolons. Later changes have no effect.",
-    ),
-    key(
-        SETTINGS,
-        Kind::List,
-        Some(""),
-        Rule::Any,
-        "The dynamic defaults with which the cluster in coreline.founding.cluster.id begins, as KEY=VALUE. Later changes have no effect: use coreline setting set.",
-    ),
-];
 
 /// Replaces [`FOLDER`] in a value of the node's `file`.
 pub fn with_folder(value: String, file: &Path) -> String {
@@ -82,7 +60,7 @@ impl BrokerConfig {
             Ok((name.to_owned(), value.to_owned()))
         };
         let is_retired = |item: &&String| item.split_once('=').is_some_and(|(name, _)| RETIRED.contains(&name.trim()));
-        self.items(SETTINGS).iter().filter(|item| !is_retired(item)).map(read).collect()
+        self.get(keys::FOUNDING_SETTINGS).iter().filter(|item| !is_retired(item)).map(read).collect()
     }
 }
 

@@ -1,12 +1,13 @@
-//! Settings of single groups: their keys, defaults, limits and effective values.
+//! Settings of single groups: their limits and effective values.
 
-use super::all_broker_keys::BROKER_KEYS;
 use super::broker::BrokerConfig;
 use super::describe::{Described, Source, Synonym};
-use super::key_definition::{Definition, Kind, Rule};
-use super::membership_keys::{SessionSettings, StreamsSettings};
+use super::key_definition::Definition;
+use super::keys::group::{self, GROUP_KEYS};
+use super::membership::{SessionSettings, StreamsSettings};
+use super::typed_key::{FromText, GroupDefinition, GroupKey};
 use super::value::{ConfigError, Value, parse_value};
-use super::{membership_keys, share_keys};
+use super::{keys, share_keys};
 use std::collections::BTreeMap;
 
 /// Effective settings of one group; `None` where the broker's setting holds.
@@ -22,50 +23,10 @@ pub struct GroupConfig {
     pub streams: Option<StreamsSettings>,
 }
 
-/// A key of a group. Unless it is changed with the methods below, a key `TYPE.PART` takes its default from the broker key
-/// `group.TYPE.PART` and its limits from `group.TYPE.min.PART` and `group.TYPE.max.PART`, as far as these exist.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct GroupDefinition {
-    key: Definition,
-    max: Option<&'static str>,
-}
-
-/// Defines a key of a group.
-pub(super) const fn group_setting(
-    name: &'static str,
-    kind: Kind,
-    default: &'static str,
-    rule: Rule,
-    doc: &'static str,
-) -> GroupDefinition {
-    GroupDefinition { key: Definition { name, kind, default: Some(default), rule, dynamic: true, doc }, max: None }
-}
-
 impl GroupDefinition {
-    /// Names the broker key with the upper limit, where it does not follow the pattern.
-    pub(super) const fn at_most(self, broker_key: &'static str) -> Self {
-        Self { max: Some(broker_key), ..self }
-    }
-
-    /// Makes the key null unless a group sets it.
-    pub(super) const fn without_default(self) -> Self {
-        Self { key: Definition { default: None, ..self.key }, ..self }
-    }
-
-    /// Returns the broker key with the default (`infix` is empty) or a limit (`min.` or `max.`), if there is one.
-    fn broker_key(&self, infix: &str) -> Option<&'static str> {
-        if infix == "max." && self.max.is_some() {
-            return self.max;
-        }
-        let (kind, part) = self.key.name.split_once('.')?;
-        let name = format!("group.{kind}.{infix}{part}");
-        BROKER_KEYS.iter().map(|key| key.name).find(|known| *known == name)
-    }
-
-    /// Returns the value of a group that has none of its own.
-    fn default(&self, broker: &BrokerConfig) -> String {
-        let set = self.broker_key("").and_then(|key| broker.explicit(key));
-        set.or(self.key.default).unwrap_or_default().trim().to_owned()
+    /// Returns the text that the broker has for groups without a value of their own.
+    fn of_broker<'a>(&self, broker: &'a BrokerConfig) -> Option<&'a str> {
+        broker.explicit(self.inherited?.name)
     }
 
     fn parse(&self, text: &str) -> Option<Value> {
@@ -73,87 +34,45 @@ impl GroupDefinition {
     }
 
     /// Returns the group's own value. An integer is clamped: the broker's limits may have changed since it was set.
-    fn own(&self, broker: &BrokerConfig, own: &BTreeMap<String, String>) -> Option<Value> {
-        let limit = |infix| self.broker_key(infix).map(|key| broker.integer(key));
-        Some(match self.parse(own.get(self.key.name)?)? {
-            Value::Integer(n) => {
-                Value::Integer(n.max(limit("min.").unwrap_or(n)).min(limit("max.").unwrap_or(i64::MAX)))
-            }
-            other => other,
-        })
+    fn own(&self, broker: &BrokerConfig, own: &BTreeMap<String, String>) -> Option<String> {
+        let text = own.get(self.key.name)?;
+        let Value::Integer(number) = self.parse(text)? else { return Some(text.clone()) };
+        let min = self.min.map_or(i64::MIN, |key| broker.get(key));
+        let max = self.max.map_or(i64::MAX, |key| broker.get(key));
+        Some(number.max(min).min(max).to_string())
     }
 }
 
-/// The description of `consumer.assignment.interval.ms` and `share.assignment.interval.ms`.
-pub(super) const ASSIGNED_AT_ONCE: &str =
-    "Accepted for compatibility, and has no effect: partitions are assigned as soon as the members change.";
-
-const CONSUMER_KEYS: &[GroupDefinition] = &[
-    group_setting(
-        "consumer.heartbeat.interval.ms",
-        Kind::Int,
-        "5000",
-        Rule::AtLeast(1),
-        "The heartbeat interval of the members of this consumer group.",
-    ),
-    group_setting(
-        "consumer.session.timeout.ms",
-        Kind::Int,
-        "45000",
-        Rule::AtLeast(1),
-        "The session timeout of this consumer group. A member that sends no heartbeat for this long is removed.",
-    ),
-    group_setting("consumer.assignment.interval.ms", Kind::Int, "1000", Rule::AtLeast(0), ASSIGNED_AT_ONCE),
+/// The session timeout and the heartbeat interval of each type of group whose members send heartbeats.
+const SESSIONS: [[GroupKey<i64>; 2]; 3] = [
+    [group::CONSUMER_SESSION_TIMEOUT_MS, group::CONSUMER_HEARTBEAT_INTERVAL_MS],
+    [group::SHARE_SESSION_TIMEOUT_MS, group::SHARE_HEARTBEAT_INTERVAL_MS],
+    [group::STREAMS_SESSION_TIMEOUT_MS, group::STREAMS_HEARTBEAT_INTERVAL_MS],
 ];
-
-/// The types of groups whose members send heartbeats.
-const TYPES: [&str; 3] = ["consumer", "share", "streams"];
-
-fn definitions() -> impl Iterator<Item = &'static GroupDefinition> {
-    [CONSUMER_KEYS, membership_keys::GROUP_KEYS, share_keys::GROUP_KEYS].into_iter().flatten()
-}
-
-fn definition(name: &str) -> Option<&'static GroupDefinition> {
-    definitions().find(|g| g.key.name == name)
-}
-
-/// Returns all keys of a group, each with the broker key that gives its default.
-pub(super) fn group_keys() -> impl Iterator<Item = (&'static Definition, Option<&'static str>)> {
-    definitions().map(|g| (&g.key, g.broker_key("")))
-}
 
 /// Returns the definition of a group's key.
 ///
 /// # Errors
 /// [`ConfigError::UnknownGroupKey`].
 pub(super) fn group_key(name: &str) -> Result<&'static Definition, ConfigError> {
-    definition(name).map(|g| &g.key).ok_or_else(|| ConfigError::UnknownGroupKey { key: name.to_owned() })
+    let found = GROUP_KEYS.iter().map(|g| &g.key).find(|key| key.name == name);
+    found.ok_or_else(|| ConfigError::UnknownGroupKey { key: name.to_owned() })
 }
 
 /// Returns the effective value of a key for a group with these settings of its own.
-///
-/// # Panics
-/// If groups have no such key.
-pub fn group_value(broker: &BrokerConfig, own: &BTreeMap<String, String>, name: &str) -> Value {
-    let g = definition(name).expect("a key of groups");
-    g.own(broker, own).or_else(|| g.parse(&g.default(broker))).expect("the broker's settings were checked at startup")
-}
-
-/// Returns a group's own value of an integer key, within the broker's limits.
-pub(super) fn own_integer(broker: &BrokerConfig, own: &BTreeMap<String, String>, name: &str) -> Option<i32> {
-    match definition(name)?.own(broker, own)? {
-        Value::Integer(n) => i32::try_from(n).ok(),
-        _ => None,
-    }
+pub(super) fn group_value<T: FromText>(broker: &BrokerConfig, own: &BTreeMap<String, String>, key: GroupKey<T>) -> T {
+    let g = key.definition;
+    let text = g.own(broker, own);
+    g.key.read(text.as_deref().or_else(|| g.of_broker(broker)))
 }
 
 /// Describes all keys of a group.
 pub fn describe_group(broker: &BrokerConfig, own: &BTreeMap<String, String>) -> Vec<Described> {
     let entry = |g: &'static GroupDefinition| {
-        let inherited = g.broker_key("");
+        let inherited = g.inherited.map(|key| key.name);
         let values = [
             (Source::Group, g.key.name, own.get(g.key.name).map(String::as_str)),
-            (Source::StaticBroker, inherited.unwrap_or_default(), inherited.and_then(|key| broker.explicit(key))),
+            (Source::StaticBroker, inherited.unwrap_or_default(), g.of_broker(broker)),
             (Source::Default, inherited.unwrap_or(g.key.name), g.key.default),
         ];
         let synonym = |(source, name, value): (Source, &str, Option<&str>)| {
@@ -170,7 +89,7 @@ pub fn describe_group(broker: &BrokerConfig, own: &BTreeMap<String, String>) -> 
             synonyms,
         }
     };
-    definitions().map(entry).collect()
+    GROUP_KEYS.iter().map(entry).collect()
 }
 
 /// Checks a group's own settings: each must be within the broker's limits, and the session timeout longer than the
@@ -180,22 +99,18 @@ pub fn describe_group(broker: &BrokerConfig, own: &BTreeMap<String, String>) -> 
 /// The first invalid setting, in Kafka's words.
 pub fn validate_group(broker: &BrokerConfig, own: &BTreeMap<String, String>) -> Result<(), ConfigError> {
     let conflict = |text: String| Err(ConfigError::Conflict(text));
-    for g in definitions() {
+    for g in GROUP_KEYS {
         let Some(Value::Integer(value)) = own.get(g.key.name).and_then(|text| g.parse(text)) else { continue };
-        if let Some(min) = g.broker_key("min.").filter(|min| value < broker.integer(min)) {
+        if let Some(min) = g.min.filter(|min| value < broker.get(*min)) {
             return conflict(format!("{} must be greater than or equal to {min}", g.key.name));
         }
-        if let Some(max) = g.broker_key("max.").filter(|max| value > broker.integer(max)) {
+        if let Some(max) = g.max.filter(|max| value > broker.get(*max)) {
             return conflict(format!("{} must be less than or equal to {max}", g.key.name));
         }
     }
-    for kind in TYPES {
-        let keys = [format!("{kind}.session.timeout.ms"), format!("{kind}.heartbeat.interval.ms")];
-        let value = |key: &String| definition(key).map(|_| group_value(broker, own, key));
-        if let [Some(Value::Integer(session)), Some(Value::Integer(interval))] = keys.each_ref().map(value)
-            && session <= interval
-        {
-            return conflict(format!("{} must be greater than {}", keys[0], keys[1]));
+    for [session, heartbeat] in SESSIONS {
+        if group_value(broker, own, session) <= group_value(broker, own, heartbeat) {
+            return conflict(format!("{session} must be greater than {heartbeat}"));
         }
     }
     share_keys::validate_group(broker, own)
@@ -203,13 +118,13 @@ pub fn validate_group(broker: &BrokerConfig, own: &BTreeMap<String, String>) -> 
 
 /// Returns the settings with which a group overrides those of the broker.
 pub fn resolve_group(broker: &BrokerConfig, own: &BTreeMap<String, String>) -> GroupConfig {
-    let value = |name| own_integer(broker, own, name);
+    let value = |key: GroupKey<i64>| key.definition.own(broker, own).and_then(|text| text.parse::<i32>().ok());
     let has = |prefix| own.keys().any(|key| key.starts_with(prefix));
     GroupConfig {
-        share: has("share.").then(|| SessionSettings::resolve(broker, own, "share")),
+        share: has("share.").then(|| SessionSettings::of_share_group(broker, own)),
         streams: has("streams.").then(|| StreamsSettings::resolve(broker, own)),
-        consumer_session_timeout_ms: value("consumer.session.timeout.ms"),
-        consumer_heartbeat_interval_ms: value("consumer.heartbeat.interval.ms"),
+        consumer_session_timeout_ms: value(group::CONSUMER_SESSION_TIMEOUT_MS),
+        consumer_heartbeat_interval_ms: value(group::CONSUMER_HEARTBEAT_INTERVAL_MS),
     }
 }
 
@@ -217,23 +132,26 @@ pub fn resolve_group(broker: &BrokerConfig, own: &BTreeMap<String, String>) -> G
 ///
 /// # Errors
 /// The first contradiction.
-pub(super) fn validate_broker(integer: &dyn Fn(&str) -> i64) -> Result<(), ConfigError> {
-    let ordered = |less: Option<&str>, more: Option<&str>| match less.zip(more) {
-        Some((less, more)) if integer(less) > integer(more) => {
-            let (a, b) = (integer(less), integer(more));
-            Err(ConfigError::Conflict(format!("{less} is {a} and {more} is {b}: the first must not exceed the second")))
+pub(super) fn validate_broker(settings: &BTreeMap<String, String>) -> Result<(), ConfigError> {
+    let ordered = |less: Option<&Definition>, more: Option<&Definition>| {
+        let (Some(less), Some(more)) = (less, more) else { return Ok(()) };
+        let a: i64 = less.value_in(settings);
+        let b: i64 = more.value_in(settings);
+        if a <= b {
+            return Ok(());
         }
-        _ => Ok(()),
+        let (less, more) = (less.name, more.name);
+        Err(ConfigError::Conflict(format!("{less} is {a} and {more} is {b}: the first must not exceed the second")))
     };
-    ordered(Some("group.min.session.timeout.ms"), Some("group.max.session.timeout.ms"))?;
-    for g in definitions() {
-        ordered(g.broker_key("min."), g.broker_key(""))?;
-        ordered(g.broker_key(""), g.broker_key("max."))?;
+    ordered(Some(keys::GROUP_MIN_SESSION_TIMEOUT_MS.definition), Some(keys::GROUP_MAX_SESSION_TIMEOUT_MS.definition))?;
+    for g in GROUP_KEYS {
+        ordered(g.min.map(|key| key.definition), g.inherited)?;
+        ordered(g.inherited, g.max.map(|key| key.definition))?;
     }
-    TYPES.iter().try_for_each(|kind| {
-        let key = |part| definition(&format!("{kind}.{part}"))?.broker_key("");
-        ordered(key("heartbeat.interval.ms"), key("session.timeout.ms"))
-    })
+    for [session, heartbeat] in SESSIONS {
+        ordered(heartbeat.definition.inherited, session.definition.inherited)?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -1,20 +1,19 @@
 //! `coreline.http.listener`: where a node serves the console and the schema registry, and who may use them.
 
-use super::BrokerConfig;
-use super::describe::DynamicValues;
 use super::listeners::{Endpoint, Listener};
 use super::oidc::OidcSettings;
 use super::value::ConfigError;
+use super::{BrokerConfig, keys};
 use coreline_security::acl_hosts::Hosts;
 use coreline_security::settings::{ClientAuth, Find, ListenerSecurity, SettingError, TlsSettings};
 use std::net::IpAddr;
 
 /// The setting.
-pub(super) const KEY: &str = "coreline.http.listener";
+pub(super) const KEY: &str = keys::HTTP_LISTENER.name;
 /// The setting that enables the REST proxy.
-const PROXY_KEY: &str = "coreline.http.proxy";
-pub(super) const TRUSTED_PROXIES: &str = "coreline.http.trusted.proxies";
-pub(super) const PLAIN_LISTENERS: &str = "coreline.http.plain.listeners";
+const PROXY_KEY: &str = keys::HTTP_PROXY.name;
+const TRUSTED_PROXIES: &str = keys::HTTP_TRUSTED_PROXIES.name;
+const PLAIN_LISTENERS: &str = keys::HTTP_PLAIN_LISTENERS.name;
 /// The name of this listener in settings of its own: `listener.name.http.ssl.keystore.location`, for example.
 pub(super) const NAME: &str = "http";
 
@@ -146,7 +145,7 @@ impl BrokerConfig {
 
     /// Returns true if the REST proxy is enabled.
     pub fn has_http_proxy(&self) -> bool {
-        self.flag(DynamicValues::default(), PROXY_KEY)
+        self.get(keys::HTTP_PROXY)
     }
 
     /// Tells if the HTTP side is open to more people than it seems to be, or if the REST proxy cannot be reached.

@@ -1,4 +1,4 @@
-//! What is known about a configuration key: its type, default, condition for values, and description.
+//! What is known about a configuration key: its type, default, condition for values, scope and description.
 
 /// The type of a value, as in Kafka.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,6 +84,50 @@ pub enum Rule {
     Paths,
 }
 
+/// Whom a setting belongs to.
+///
+/// A key belongs to the cluster if a client would notice which broker it has reached, or if one broker would decide about the
+/// records of all. `shared_defaults` compares those keys. The dynamic ones can be stored in the metadata.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyScope {
+    /// Each node has its own value: its addresses, paths, secrets and resources.
+    Node,
+    /// All brokers should have the same value.
+    Cluster,
+    /// As [`Self::Cluster`], and a broker with another value endangers the backups.
+    Backups,
+    /// As [`Self::Cluster`], and a broker with another value admits other clients, or allows them other things.
+    Security,
+}
+
+impl KeyScope {
+    /// Returns true if a cluster whose brokers differ in such a setting is not healthy.
+    pub const fn must_agree(self) -> bool {
+        matches!(self, Self::Backups | Self::Security)
+    }
+
+    /// Returns its name in the manual.
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Node => "node",
+            Self::Cluster => "cluster",
+            Self::Backups => "cluster (backups)",
+            Self::Security => "cluster (security)",
+        }
+    }
+}
+
+/// Which of two values puts fewer records at risk.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Safer {
+    /// A negative number means no limit.
+    Higher,
+    Lower,
+    Word(&'static str),
+    /// A list that has only items of the other one.
+    Subset,
+}
+
 /// A configuration key.
 #[derive(Clone, Copy, Debug)]
 pub struct Definition {
@@ -99,27 +143,101 @@ pub struct Definition {
     pub dynamic: bool,
     /// The description, in one or two sentences.
     pub doc: &'static str,
+    pub(crate) scope: KeyScope,
+    // The methods below, which set these, say what they mean.
+    pub(crate) is_only_for_all_brokers: bool,
+    pub(crate) counts_in_file: bool,
+    pub(crate) is_limit_of_listeners: bool,
+    pub(crate) is_per_mechanism: bool,
+    pub(crate) safer: Option<Safer>,
+    pub(crate) set_separator: Option<&'static str>,
+    pub(crate) ignores_case: bool,
 }
 
-/// Returns a key whose value counts from the next start on.
-pub(super) const fn key(
-    name: &'static str,
-    kind: Kind,
-    default: Option<&'static str>,
-    rule: Rule,
-    doc: &'static str,
-) -> Definition {
-    Definition { name, kind, default, rule, dynamic: false, doc }
-}
+impl Definition {
+    /// Returns a key of the cluster without default and rule, whose value counts from the next start on.
+    pub(crate) const fn new(name: &'static str, kind: Kind) -> Self {
+        Self {
+            name,
+            kind,
+            default: None,
+            rule: Rule::Any,
+            dynamic: false,
+            doc: "",
+            scope: KeyScope::Cluster,
+            is_only_for_all_brokers: false,
+            counts_in_file: true,
+            is_limit_of_listeners: false,
+            is_per_mechanism: false,
+            safer: None,
+            set_separator: None,
+            ignores_case: false,
+        }
+    }
 
-/// Returns the same key with a value that can change while the broker runs.
-pub(super) const fn dynamic(key: Definition) -> Definition {
-    Definition { dynamic: true, ..key }
-}
+    /// Takes the default, rule and description of a key of brokers.
+    pub(crate) const fn like(self, broker: &Self) -> Self {
+        assert!(self.kind.wire() == broker.kind.wire(), "a key has the type of the key that it inherits from");
+        Self { default: broker.default, rule: broker.rule, doc: broker.doc, ..self }
+    }
 
-/// Returns a [`key`] with any text.
-pub(super) const fn text(name: &'static str, default: Option<&'static str>, doc: &'static str) -> Definition {
-    key(name, Kind::String, default, Rule::Any, doc)
+    pub(crate) const fn with_default(self, text: &'static str) -> Self {
+        Self { default: Some(text), ..self }
+    }
+
+    pub(crate) const fn with_rule(self, rule: Rule) -> Self {
+        Self { rule, ..self }
+    }
+
+    pub(crate) const fn with_scope(self, scope: KeyScope) -> Self {
+        Self { scope, ..self }
+    }
+
+    /// Sets the description, unless `text` is empty. A comment begins with a blank, which is dropped.
+    pub(crate) const fn with_doc(self, text: &'static str) -> Self {
+        if text.is_empty() { self } else { Self { doc: text.trim_ascii(), ..self } }
+    }
+
+    /// The value can change while the broker runs.
+    pub(crate) const fn dynamic(self) -> Self {
+        Self { dynamic: true, ..self }
+    }
+
+    /// A value can be stored only for all brokers. Kafka cannot change such a key at run time, so AlterConfigs keeps it
+    /// although it replaces all others: tools that use it send only the settings that they know.
+    pub(crate) const fn only_for_all_brokers(self) -> Self {
+        Self { is_only_for_all_brokers: true, ..self }
+    }
+
+    /// A value has an effect only if it is set at run time.
+    pub(crate) const fn not_in_file(self) -> Self {
+        Self { counts_in_file: false, ..self }
+    }
+
+    /// The key is a limit on connections that single listeners can have, too.
+    pub(crate) const fn limit_of_listeners(self) -> Self {
+        Self { is_limit_of_listeners: true, ..self }
+    }
+
+    /// The key can be set for one SASL mechanism of a listener.
+    pub(crate) const fn per_mechanism(self) -> Self {
+        Self { is_per_mechanism: true, ..self }
+    }
+
+    /// The key decides which records are deleted, or how durable records are. Of keys in several units, only the first says so.
+    pub(crate) const fn safer(self, safer: Safer) -> Self {
+        Self { safer: Some(safer), ..self }
+    }
+
+    /// The value is a list with this separator whose order does not matter.
+    pub(crate) const fn unordered(self, separator: &'static str) -> Self {
+        Self { set_separator: Some(separator), ..self }
+    }
+
+    /// The value is a text that is read in any case.
+    pub(crate) const fn any_case(self) -> Self {
+        Self { ignores_case: true, ..self }
+    }
 }
 
 /// A configuration key of topics.

@@ -1,15 +1,13 @@
 //! Configuration under Kafka's property names: tables of all keys with their defaults, and typed settings.
 //!
-//! The broker obeys the keys of [`BROKER_KEYS`] and [`TOPIC_KEYS`].
+//! The broker obeys the [`keys`], which [`BROKER_KEYS`] and [`TOPIC_KEYS`] list.
 //! `unsupported_kafka_keys` has Kafka's other keys: each is accepted without effect and named in a warning, or refused with the
 //! reason. Any other key is an error.
 
-mod acl_keys;
-mod all_broker_keys;
+mod acls;
 mod alter;
-pub mod audit;
 pub mod backup;
-mod balance_keys;
+mod balance;
 mod broker;
 mod cleaner;
 pub mod client_metrics;
@@ -22,24 +20,20 @@ mod environment;
 mod explain;
 mod find_key;
 pub mod founding;
-mod general_broker_keys;
 mod group;
-mod http_keys;
 mod http_listener;
 mod key_definition;
-mod key_scope;
+pub mod keys;
 mod listeners;
 mod log_dirs;
-mod membership_keys;
+mod membership;
 mod memory_plan;
 mod metrics_access;
-mod mirror_keys;
-mod oauth_keys;
+mod mirrors;
 mod oidc;
 pub mod policy;
 mod properties;
 mod quorum;
-mod quota_keys;
 pub mod racks;
 mod reference_document;
 mod reload;
@@ -56,15 +50,14 @@ mod startup_warnings;
 mod tests;
 pub mod tiering;
 mod topic;
-mod topic_keys;
+mod typed_key;
 mod unknown_key_checks;
 mod unsupported_kafka_keys;
 mod value;
 
-pub use acl_keys::AUTHORIZER_KEY;
-pub use all_broker_keys::BROKER_KEYS;
+pub use acls::AUTHORIZER_KEY;
 pub use alter::{AlterOperation, Scope, alter};
-pub use balance_keys::BalanceSettings;
+pub use balance::BalanceSettings;
 pub use broker::{BrokerConfig, CoreChoice, IoChoice, Override, PollChoice, ThisHost, ZeroCopyChoice, parse_override};
 pub use cleaner::{CleanerConfig, resolve_cleaner};
 pub use config_providers::{VariableSource, replace_variables, replace_variables_of_client};
@@ -72,14 +65,15 @@ pub use connection_settings::{ConnectionRules, ListenerRules};
 pub use describe::{Described, DynamicValues, Source, Synonym, describe_broker, describe_topic};
 pub use environment::{add_variables, key_of_variable};
 pub use explain::{Explained, Origin, Setting, explain};
-pub use find_key::{broker_key, topic_key};
-pub use group::{GroupConfig, describe_group, group_value, resolve_group, validate_group};
+pub use find_key::{broker_key, is_only_for_all_brokers, topic_key};
+pub use group::{GroupConfig, describe_group, resolve_group, validate_group};
 pub use http_listener::HttpListener;
-pub use key_definition::{Definition, Kind, Rule, TopicDefinition};
-pub use key_scope::{KeyScope, ONLY_FOR_ALL_BROKERS};
+pub use key_definition::{Definition, KeyScope, Kind, Rule, TopicDefinition};
+pub use keys::BROKER_KEYS;
+pub use keys::topic::TOPIC_KEYS;
 pub use listeners::{Endpoint, Listener, ListenerId};
 pub use log_dirs::{CORDONED_KEY, is_same_path};
-pub use membership_keys::{SessionSettings, StreamsSettings};
+pub use membership::{SessionSettings, StreamsSettings};
 pub use memory_plan::{
     HTTP_BODIES_BYTES, MemoryPlan, PAGE_BATCH_BYTES, PAGE_RECORD_BYTES, PAGES_MAX, SMALL_SCHEMAS_BYTES,
 };
@@ -92,6 +86,6 @@ pub use reload::Reloaded;
 pub use replication_throttles::{ReplicationRates, ThrottledReplicas, resolve_replication_rates};
 pub use shell_syntax_mistakes::Mistyped;
 pub use topic::{InEffect, in_effect, resolve_topic, validate_effective, validate_topic};
-pub use topic_keys::TOPIC_KEYS;
+pub use typed_key::{FromText, Key};
 pub use unknown_key_checks::{Unused, is_password, is_value_used, unused_settings};
 pub use value::{ConfigError, Value, parse_value};

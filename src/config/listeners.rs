@@ -9,6 +9,7 @@
 //! Each client is told the advertised address of the listener that it came through. Other nodes reach a controller through
 //! the listener that `controller.listener.names` names: `quorum` decides whether it is opened.
 
+use super::keys;
 use super::unknown_key_checks::Unused;
 use super::value::ConfigError;
 use coreline_security::SecurityProtocol;
@@ -17,11 +18,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-const LISTENERS: &str = "listeners";
-const ADVERTISED: &str = "advertised.listeners";
-const PROTOCOLS: &str = "listener.security.protocol.map";
-const INTER_BROKER: &str = "inter.broker.listener.name";
-const CONTROLLERS: &str = "controller.listener.names";
+const LISTENERS: &str = keys::LISTENERS.name;
+const ADVERTISED: &str = keys::ADVERTISED_LISTENERS.name;
+const PROTOCOLS: &str = keys::LISTENER_SECURITY_PROTOCOL_MAP.name;
+const INTER_BROKER: &str = keys::INTER_BROKER_LISTENER_NAME.name;
+const CONTROLLERS: &str = keys::CONTROLLER_LISTENER_NAMES.name;
 const FORM: &str = "expected NAME://host:port, such as PLAINTEXT://localhost:9092";
 
 /// A host and a port, to listen on or to advertise.

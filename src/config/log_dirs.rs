@@ -1,13 +1,13 @@
 //! The directories of a node: `log.dirs`, `metadata.log.dir`, and the settings about them that can change at run time.
 
-use super::BrokerConfig;
 use super::describe::DynamicValues;
 use super::value::{ConfigError, items};
+use super::{BrokerConfig, keys};
 use std::path::{Component, Path, PathBuf};
 
 /// The directories that get no new replicas (KIP-1066).
-pub const CORDONED_KEY: &str = "cordoned.log.dirs";
-const MOVE_RATE_KEY: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+pub const CORDONED_KEY: &str = keys::CORDONED_LOG_DIRS.name;
+const MOVE_RATE_KEY: &str = keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND.name;
 /// The most log directories of a node.
 const LOG_DIRS_MAX: usize = 256;
 
@@ -71,16 +71,10 @@ impl BrokerConfig {
 
     /// Returns a notice if `metadata.log.dir` is [ignored](Self::ignore_metadata_dir).
     pub(super) fn metadata_dir_notice(&self) -> Option<String> {
-        let named = self.explicit("metadata.log.dir").filter(|dir| !dir.is_empty())?;
+        let named = self.explicit(keys::METADATA_LOG_DIR.name).filter(|dir| !dir.is_empty())?;
         (!is_same_path(Path::new(named), &self.data_dir)).then(|| {
             format!("metadata.log.dir={named} has no effect, because the metadata is in {}", self.data_dir.display())
         })
-    }
-
-    /// Returns the text of a key as it is set at run time, or else in the file.
-    pub(super) fn newest<'a>(&'a self, dynamic: DynamicValues<'a>, key: &str) -> Option<&'a str> {
-        let set = [dynamic.broker, dynamic.default].into_iter().flatten().find_map(|values| values.get(key));
-        set.map(String::as_str).or_else(|| self.explicit(key))
     }
 
     /// Returns true if a log directory is in `cordoned.log.dirs`.

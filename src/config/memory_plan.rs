@@ -2,7 +2,7 @@
 //!
 //! The plan only provides defaults: settings of the user always take precedence.
 
-use super::{BrokerConfig, ZeroCopyChoice};
+use super::{BrokerConfig, ZeroCopyChoice, keys};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
 
 const MIB: u64 = 1 << 20;
@@ -102,11 +102,11 @@ impl BrokerConfig {
         if self.queued_request_bytes.is_none() {
             self.queued_request_bytes = Some(size(plan.requests));
         }
-        if self.explicit("coreline.cache.bytes").is_none() {
+        if self.explicit(keys::CACHE_BYTES.name).is_none() {
             self.cache_bytes = size(plan.cache);
             self.cache_bytes_grown = size(plan.cache_grown);
         }
-        if self.explicit("coreline.unflushed.bytes").is_none() {
+        if self.explicit(keys::UNFLUSHED_BYTES.name).is_none() {
             self.unflushed_bytes = size(plan.unflushed);
         }
         self.dedupe_bytes_planned = Some(plan.dedupe);
@@ -118,7 +118,7 @@ impl BrokerConfig {
     /// Returns `coreline.producer.states.max`. By default, producers get the same share of the memory as one direction of replication.
     pub fn producer_states_max(&self, shards: usize) -> u64 {
         let planned = self.replica_fetch_bytes as u64 * shards as u64 / PRODUCER_STATE_BYTES;
-        u64::try_from(self.integer("coreline.producer.states.max")).unwrap_or(planned)
+        u64::try_from(self.get(keys::PRODUCER_STATES_MAX)).unwrap_or(planned)
     }
 
     /// Returns the bytes that requests to `coreline.http.listener` may take at the same time: their bodies, parsed schemas,
@@ -127,7 +127,7 @@ impl BrokerConfig {
         if self.http_listener.is_none() {
             return 0;
         }
-        let buffer = self.integer("coreline.http.proxy.buffer.bytes").unsigned_abs();
+        let buffer = self.get(keys::HTTP_PROXY_BUFFER_BYTES).unsigned_abs();
         let proxy = if self.has_http_proxy() { buffer.saturating_mul(2) } else { 0 };
         let large_schema = self.large_schema_bytes.map_or(LARGE_SCHEMA_MAX, |bytes| bytes as u64);
         proxy.saturating_add((HTTP_BODIES_BYTES + SMALL_SCHEMAS_BYTES + PAGES_BYTES) as u64 + large_schema)
@@ -135,7 +135,7 @@ impl BrokerConfig {
 
     /// Limits the total size of the journals of `shards` shards, unless the user has set their size.
     pub fn plan_journals(&mut self, shards: usize) {
-        if self.explicit("coreline.journal.bytes").is_none() {
+        if self.explicit(keys::JOURNAL_BYTES.name).is_none() {
             let share = JOURNALS_MAX / shards.max(1) as u64 / MIB * MIB;
             self.journal_bytes = self.journal_bytes.min(share.max(JOURNAL_MIN));
         }

@@ -1,12 +1,12 @@
 //! Who gets the metrics that name topics, groups, users and clients.
 
-use super::BrokerConfig;
 use super::http_listener::knows_clients;
 use super::value::{ConfigError, HIDDEN};
+use super::{BrokerConfig, keys};
 use coreline_security::Secret;
 
 /// The setting with the token of scrapes.
-pub const METRICS_TOKEN: &str = "coreline.metrics.token";
+pub const METRICS_TOKEN: &str = keys::METRICS_TOKEN.name;
 /// Nothing slows a client that guesses the token.
 const TOKEN_CHARS_MIN: usize = 16;
 

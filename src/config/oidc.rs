@@ -1,14 +1,14 @@
 //! `coreline.http.oidc.…`: the identity provider through which users log in to the console, by OpenID Connect.
 
-use super::{AUTHORIZER_KEY, BrokerConfig};
+use super::{AUTHORIZER_KEY, BrokerConfig, keys};
 use coreline_security::Secret;
 use coreline_security::settings::{Find, HttpProxy, SettingError, TlsSettings};
 use std::net::IpAddr;
 use std::time::Duration;
 
 const PREFIX: &str = "coreline.http.oidc.";
-pub(super) const ISSUER: &str = "coreline.http.oidc.issuer";
-pub(super) const PROXY_URL: &str = "coreline.oauthbearer.proxy.url";
+pub(super) const ISSUER: &str = keys::HTTP_OIDC_ISSUER.name;
+pub(super) const PROXY_URL: &str = keys::OAUTHBEARER_PROXY_URL.name;
 /// The path at which the console receives the provider's response.
 const CALLBACK: &str = "/console/login/callback";
 

@@ -11,7 +11,7 @@
 //! its settings can still change.
 
 use super::find_key::topic_key;
-use super::key_definition::{Definition, Kind, Rule, key};
+use super::key_definition::{Definition, Kind, Rule};
 use super::topic::effective;
 use super::value::{items, parse_value};
 use super::{BrokerConfig, DynamicValues};
@@ -33,14 +33,14 @@ const PATTERN: &str = "name.pattern";
 const PARTITIONS: &str = "partitions";
 const REPLICAS: &str = "replication.factor";
 
-const LIST: Definition = Definition {
-    dynamic: true,
-    ..key(PREFIX, Kind::List, None, Rule::NotEmpty, "The topics that a policy applies to. See policies.md.")
-};
-const TEXT: Definition = Definition {
-    dynamic: true,
-    ..key(PREFIX, Kind::String, None, Rule::NotEmpty, "A rule of a policy for topics. See policies.md.")
-};
+const LIST: Definition = Definition::new(PREFIX, Kind::List)
+    .with_rule(Rule::NotEmpty)
+    .with_doc("The topics that a policy applies to. See policies.md.")
+    .dynamic();
+const TEXT: Definition = Definition::new(PREFIX, Kind::String)
+    .with_rule(Rule::NotEmpty)
+    .with_doc("A rule of a policy for topics. See policies.md.")
+    .dynamic();
 
 /// Settings by key.
 pub type Settings = BTreeMap<String, String>;

@@ -11,16 +11,17 @@
 //! A node needs no others if it has both roles and the settings name no other controller. Then it starts with less than
 //! Kafka asks for: without a controller listener, or with one that is not opened because it lacks what its protocol needs.
 
+use super::keys;
 use super::listeners::{Endpoint, Listener, Listeners, invalid, is_host};
 use super::unknown_key_checks::Unused;
 use super::value::ConfigError;
 use std::net::IpAddr;
 use std::time::Duration;
 
-const ROLES: &str = "process.roles";
-const VOTERS: &str = "controller.quorum.voters";
-const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
-const LISTENER_NAMES: &str = "controller.listener.names";
+const ROLES: &str = keys::PROCESS_ROLES.name;
+const VOTERS: &str = keys::CONTROLLER_QUORUM_VOTERS.name;
+const BOOTSTRAP_SERVERS: &str = keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name;
+const LISTENER_NAMES: &str = keys::CONTROLLER_LISTENER_NAMES.name;
 
 /// The largest number of controllers that vote. More make each change slower, and no cluster needs to survive the loss
 /// of three.

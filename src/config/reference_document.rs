@@ -1,9 +1,9 @@
 //! Writes `src/docs/configuration.md` from the tables of keys.
 
-use super::all_broker_keys::BROKER_KEYS;
 use super::key_definition::{Definition, Rule};
-use super::key_scope::KeyScope;
-use super::topic_keys::TOPIC_KEYS;
+use super::keys::BROKER_KEYS;
+use super::keys::group::GROUP_KEYS;
+use super::keys::topic::TOPIC_KEYS;
 use super::unsupported_kafka_keys::{KEYS_WITHOUT_EFFECT, REFUSED_KEYS};
 use std::fmt::Write as _;
 
@@ -75,7 +75,7 @@ pub fn reference_markdown() -> String {
          | --- | --- | --- | --- |\n",
     );
     for d in BROKER_KEYS {
-        let scope = KeyScope::of(d.name).map_or("", KeyScope::name);
+        let scope = d.scope.name();
         row(&mut text, d, &format!("{} | {scope}", if d.dynamic { "yes" } else { "no" }));
     }
     text.push_str(
@@ -93,8 +93,8 @@ pub fn reference_markdown() -> String {
          limits.\n\n| key | type | default | valid values | broker setting | description |\n| --- | --- | --- | --- | \
          --- | --- |\n",
     );
-    for (key, broker) in super::group::group_keys() {
-        row(&mut text, key, &broker.map(|name| format!("`{name}`")).unwrap_or_default());
+    for g in GROUP_KEYS {
+        row(&mut text, &g.key, &g.inherited.map(|broker| format!("`{}`", broker.name)).unwrap_or_default());
     }
     text.push_str(
         "\n## Client metrics\n\nThese settings make up a subscription to client metrics (KIP-714).\n\n| key | type | default | \

@@ -1,10 +1,9 @@
 //! Settings that change while the node runs, because its file was read again, or it has taken defaults from its cluster.
 
 use super::BrokerConfig;
-use super::all_broker_keys::BROKER_KEYS;
+use super::find_key::broker_row;
+use super::keys::topic::TOPIC_KEYS;
 use super::shared_defaults::fill_in;
-use super::startup_warnings::has_no_effect_in_file;
-use super::topic_keys::TOPIC_KEYS;
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -86,7 +85,7 @@ impl BrokerConfig {
         let (old, new) = (self.texts(), &fill_in(later.texts(), &inherited));
         let (mut texts, mut reloaded) = (old.clone(), Reloaded::default());
         let keys: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
-        for key in keys.into_iter().filter(|key| old.get(*key) != new.get(*key) && !has_no_effect_in_file(key)) {
+        for key in keys.into_iter().filter(|key| old.get(*key) != new.get(*key) && counts_in_file(key)) {
             if !changes_at_run_time(key) {
                 let has_changed = value_or_default(old, key) != value_or_default(new, key);
                 reloaded.need_restart.extend(has_changed.then(|| key.clone()));
@@ -127,15 +126,19 @@ impl BrokerConfig {
     }
 }
 
+fn counts_in_file(key: &str) -> bool {
+    broker_row(key).is_none_or(|known| known.counts_in_file)
+}
+
 /// Returns true if a new value counts without a restart: what IncrementalAlterConfigs can change, too, and everything
 /// that topics inherit.
 fn changes_at_run_time(key: &str) -> bool {
     let mut inherited = TOPIC_KEYS.iter().flat_map(|topic| topic.synonyms);
-    inherited.any(|(name, _)| *name == key) || BROKER_KEYS.iter().any(|known| known.name == key && known.dynamic)
+    inherited.any(|(name, _)| *name == key) || broker_row(key).is_some_and(|known| known.dynamic)
 }
 
 fn value_or_default<'a>(texts: &'a BTreeMap<String, String>, key: &str) -> Option<&'a str> {
-    let default = || BROKER_KEYS.iter().find(|known| known.name == key)?.default;
+    let default = || broker_row(key)?.default;
     texts.get(key).map(|text| text.trim()).or_else(default)
 }
 
@@ -143,7 +146,7 @@ fn value_or_default<'a>(texts: &'a BTreeMap<String, String>, key: &str) -> Optio
 mod tests {
     use super::*;
     use crate::tests::map;
-    use crate::{DynamicValues, resolve_cleaner, resolve_topic};
+    use crate::{DynamicValues, keys, resolve_cleaner, resolve_topic};
     use futures_util::FutureExt;
 
     #[test]
@@ -166,7 +169,7 @@ mod tests {
         let none = DynamicValues::default();
         assert_eq!(resolve_topic(&of_core, none, &map(&[])).0.retention_ms, 180_000);
         assert_eq!(resolve_cleaner(&of_core, none).backoff_ms, 7);
-        assert_eq!((of_core.num_partitions, of_core.integer("num.partitions")), (2, 2));
+        assert_eq!((of_core.num_partitions, of_core.get(keys::NUM_PARTITIONS)), (2, 2));
         assert_eq!(of_core.explicit("leader.replication.throttled.rate"), None);
         // Settings that were made for this broker take precedence, as before.
         let made = map(&[("log.retention.ms", "5")]);
@@ -198,11 +201,11 @@ mod tests {
         let node = BrokerConfig::of(&start);
         assert!(node.changed().now_or_never().is_none());
         node.reload(&BrokerConfig::of(&[("min.insync.replicas", "3")]));
-        assert_eq!((node.integer("min.insync.replicas"), node.changes()), (3, 1));
+        assert_eq!((node.get(keys::MIN_INSYNC_REPLICAS), node.changes()), (3, 1));
         assert!(node.changed().now_or_never().is_some() && node.changed().now_or_never().is_none());
         node.reload(&BrokerConfig::of(&start));
         node.reload(&BrokerConfig::of(&[]));
-        assert_eq!((node.integer("min.insync.replicas"), node.changes()), (1, 3));
+        assert_eq!((node.get(keys::MIN_INSYNC_REPLICAS), node.changes()), (1, 3));
         assert!(node.changed().now_or_never().is_some() && node.changed().now_or_never().is_none());
     }
 }

@@ -2,6 +2,8 @@
 //! broker may send and take in for them.
 
 use super::describe::DynamicValues;
+use super::keys;
+use super::typed_key::Key;
 use super::value::items;
 use coreline_formats::ids::{BrokerId, PartitionIndex};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,14 +19,10 @@ pub struct ReplicationRates {
 
 /// Returns the rates of a broker. As in Kafka, only those that were set at run time count.
 pub fn resolve_replication_rates(dynamic: DynamicValues<'_>) -> ReplicationRates {
-    let rate = |key: &str| {
-        let set = [dynamic.broker, dynamic.default].into_iter().flatten().find_map(|values| values.get(key));
-        // Values are checked when they are set.
-        set.and_then(|text| text.trim().parse().ok()).unwrap_or(i64::MAX.unsigned_abs())
-    };
+    let rate = |key: Key<i64>| key.definition.read::<i64>(dynamic.get(key.name)).unsigned_abs();
     ReplicationRates {
-        leader: rate("leader.replication.throttled.rate"),
-        follower: rate("follower.replication.throttled.rate"),
+        leader: rate(keys::LEADER_REPLICATION_THROTTLED_RATE),
+        follower: rate(keys::FOLLOWER_REPLICATION_THROTTLED_RATE),
     }
 }
 
@@ -68,8 +66,10 @@ impl ThrottledReplicas {
     /// Reads the settings of a topic. Returns `None` if they throttle nothing.
     pub fn of_topic(settings: &BTreeMap<String, String>) -> Option<Self> {
         let read = |key: &str| Replicas::read(settings.get(key).map_or("", String::as_str));
-        let (leaders, followers) =
-            (read("leader.replication.throttled.replicas"), read("follower.replication.throttled.replicas"));
+        let (leaders, followers) = (
+            read(keys::topic::LEADER_REPLICATION_THROTTLED_REPLICAS.name),
+            read(keys::topic::FOLLOWER_REPLICATION_THROTTLED_REPLICAS.name),
+        );
         let none = Replicas::These(BTreeSet::new());
         (leaders != none || followers != none).then_some(Self { leaders, followers })
     }

@@ -2,17 +2,17 @@
 //!
 //! The count is an upper bound: brokers delete whole segments, and compaction only records whose key appears again.
 
-use super::{BrokerConfig, DynamicValues, Source, topic, topic_key};
+use super::{BrokerConfig, DynamicValues, Source, keys, topic, topic_key};
 use std::collections::BTreeMap;
 
 /// The settings of a topic that decide which records it keeps.
 pub const KEYS: [&str; 6] = [
-    "cleanup.policy",
-    "retention.ms",
-    "retention.bytes",
-    "delete.retention.ms",
-    "min.compaction.lag.ms",
-    "remote.storage.enable",
+    keys::topic::CLEANUP_POLICY.name,
+    keys::topic::RETENTION_MS.name,
+    keys::topic::RETENTION_BYTES.name,
+    keys::topic::DELETE_RETENTION_MS.name,
+    keys::topic::MIN_COMPACTION_LAG_MS.name,
+    keys::topic::REMOTE_STORAGE_ENABLE.name,
 ];
 
 /// New values by key; `None` resets a setting.

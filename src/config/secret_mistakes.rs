@@ -22,7 +22,7 @@ impl BrokerConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tiering::SECRET_KEY;
+    use crate::keys;
 
     #[test]
     fn an_empty_key_is_refused() {
@@ -35,9 +35,13 @@ mod tests {
         let quoted = format!("\"{}\"", "hidden".repeat(6));
         for (key, value, expected) in [
             (KEY, quoted.as_str(), Some("keep a key that was used with its quotes")),
-            (SECRET_KEY, "'hidden'", Some("the quotes around coreline.remote.storage.secret.access.key")),
-            (SECRET_KEY, "\"hidden", None),
-            (SECRET_KEY, "\"", None),
+            (
+                keys::REMOTE_STORAGE_SECRET_ACCESS_KEY.name,
+                "'hidden'",
+                Some("the quotes around coreline.remote.storage.secret.access.key"),
+            ),
+            (keys::REMOTE_STORAGE_SECRET_ACCESS_KEY.name, "\"hidden", None),
+            (keys::REMOTE_STORAGE_SECRET_ACCESS_KEY.name, "\"", None),
         ] {
             let notices = BrokerConfig::of(&[(key, value)]).notices();
             assert_eq!(notices.len(), usize::from(expected.is_some()), "{notices:?}");
@@ -52,7 +56,7 @@ mod tests {
         for secret in [
             ("listener.name.sasl_plaintext.plain.sasl.jaas.config", login),
             ("delegation.token.secret.key", "${env:A}"),
-            (SECRET_KEY, "${env:A}"),
+            (keys::REMOTE_STORAGE_SECRET_ACCESS_KEY.name, "${env:A}"),
         ] {
             let errors =
                 BrokerConfig::from_settings(crate::tests::map(&[sasl[0], sasl[1], secret])).expect_err(secret.0);

@@ -1,178 +1,15 @@
-//! The configuration keys of the delivery of records to share groups.
+//! The settings of the delivery of records to share groups.
 
-use super::group::{GroupDefinition, group_setting, group_value};
-use super::key_definition::{Definition, Kind, Rule, key, text};
-use super::{BrokerConfig, ConfigError, Value};
+use super::group::group_value;
+use super::keys::{group, topic};
+use super::{BrokerConfig, ConfigError};
 use std::collections::BTreeMap;
 
-const fn between(name: &'static str, default: &'static str, (min, max): (i64, i64), doc: &'static str) -> Definition {
-    key(name, Kind::Int, Some(default), Rule::Between(min, max), doc)
-}
-
-const HOUR_MS: i64 = 3_600_000;
-const RESET: &str = "share.auto.offset.reset";
+const RESET: &str = group::SHARE_AUTO_OFFSET_RESET.name;
 /// The setting of a share group that names its dead-letter topic.
-pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
-/// The broker key with the prefix that the names of dead-letter topics must have.
-pub const DEAD_LETTER_PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
-/// The broker key that lets brokers create dead-letter topics.
-pub const DEAD_LETTER_AUTO_CREATE: &str = "errors.deadletterqueue.auto.create.topics.enable";
+pub const DEAD_LETTER_TOPIC: &str = group::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name;
 /// The topic key that makes a topic a dead-letter topic.
-pub const DEAD_LETTER_ENABLE: &str = "errors.deadletterqueue.group.enable";
-
-/// The keys of the broker.
-pub(super) const KEYS: &[Definition] = &[
-    between(
-        "group.share.record.lock.duration.ms",
-        "30000",
-        (1000, HOUR_MS),
-        "The default of share.record.lock.duration.ms for share groups.",
-    ),
-    between(
-        "group.share.min.record.lock.duration.ms",
-        "15000",
-        (1000, 30_000),
-        "The minimum share.record.lock.duration.ms of a share group.",
-    ),
-    between(
-        "group.share.max.record.lock.duration.ms",
-        "60000",
-        (30_000, HOUR_MS),
-        "The maximum share.record.lock.duration.ms of a share group.",
-    ),
-    between(
-        "group.share.delivery.count.limit",
-        "5",
-        (2, 10),
-        "The default of share.delivery.count.limit for share groups.",
-    ),
-    between(
-        "group.share.min.delivery.count.limit",
-        "2",
-        (2, 5),
-        "The minimum share.delivery.count.limit of a share group.",
-    ),
-    between(
-        "group.share.max.delivery.count.limit",
-        "10",
-        (5, 25),
-        "The maximum share.delivery.count.limit of a share group.",
-    ),
-    between(
-        "group.share.partition.max.record.locks",
-        "2000",
-        (100, 10_000),
-        "The default of share.partition.max.record.locks for share groups.",
-    ),
-    between(
-        "group.share.min.partition.max.record.locks",
-        "100",
-        (100, 2000),
-        "The minimum share.partition.max.record.locks of a share group.",
-    ),
-    between(
-        "group.share.max.partition.max.record.locks",
-        "4000",
-        (2000, 10_000),
-        "The maximum share.partition.max.record.locks of a share group.",
-    ),
-    key(
-        "group.share.max.share.sessions",
-        Kind::Int,
-        Some("2000"),
-        Rule::AtLeast(1),
-        "The maximum number of share sessions on this broker. A share consumer has one on each broker that it fetches from.",
-    ),
-    Definition {
-        dynamic: true,
-        ..key(
-            DEAD_LETTER_AUTO_CREATE,
-            Kind::Boolean,
-            Some("false"),
-            Rule::Any,
-            "Whether to create the dead-letter topic of a share group if it does not exist.",
-        )
-    },
-    text(
-        DEAD_LETTER_PREFIX,
-        Some("dlq."),
-        "The prefix that the names of dead-letter topics must have; empty to allow any name.",
-    ),
-];
-
-/// The keys of a group.
-pub(super) const GROUP_KEYS: &[GroupDefinition] = &[
-    group_setting(
-        RESET,
-        Kind::String,
-        "latest",
-        Rule::Any,
-        "Where a share group begins in a partition for which it has no start offset: latest, earliest, or by_duration:PnDTnHnMn.nS for the records of that period.",
-    ),
-    group_setting(
-        "share.record.lock.duration.ms",
-        Kind::Int,
-        "30000",
-        Rule::AtLeast(1000),
-        "How long a consumer holds an acquired record. After that, the record is delivered again.",
-    ),
-    group_setting(
-        "share.delivery.count.limit",
-        Kind::Int,
-        "5",
-        Rule::AtLeast(2),
-        "The maximum number of deliveries of a record.",
-    ),
-    group_setting(
-        "share.partition.max.record.locks",
-        Kind::Int,
-        "2000",
-        Rule::AtLeast(100),
-        "The number of delivered but unfinished records in a partition from which no new records are delivered.",
-    ),
-    group_setting(
-        "share.isolation.level",
-        Kind::String,
-        "read_uncommitted",
-        Rule::OneOf(&["read_committed", "read_uncommitted"]),
-        "With read_committed, the records of open and aborted transactions are not delivered.",
-    ),
-    group_setting(
-        "share.renew.acknowledge.enable",
-        Kind::Boolean,
-        "true",
-        Rule::Any,
-        "Whether consumers may renew the locks of records.",
-    ),
-    group_setting(
-        DEAD_LETTER_TOPIC,
-        Kind::String,
-        "",
-        Rule::Any,
-        "The topic that gets a dead letter for each record that is rejected or reaches the delivery limit; empty for none.",
-    ),
-    group_setting(
-        "errors.deadletterqueue.copy.record.enable",
-        Kind::Boolean,
-        "false",
-        Rule::Any,
-        "Whether a dead letter has the key, value and headers of its record. Otherwise it only has headers that identify the record.",
-    ),
-    group_setting(
-        "coreline.share.redelivery.backoff.ms",
-        Kind::Int,
-        "0",
-        Rule::AtLeast(0),
-        "The delay before a record is delivered again after a release or an expired lock. It doubles with each further delivery.",
-    ),
-    group_setting(
-        "coreline.share.redelivery.backoff.max.ms",
-        Kind::Int,
-        "60000",
-        Rule::AtLeast(0),
-        "The limit up to which coreline.share.redelivery.backoff.ms doubles.",
-    ),
-];
+pub const DEAD_LETTER_ENABLE: &str = topic::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.name;
 
 /// Kafka's keys that are accepted without effect.
 pub(super) const UNUSED: &[&str] = &[
@@ -259,21 +96,19 @@ pub struct ShareSettings {
 impl ShareSettings {
     /// Returns the settings of a group that has these settings of its own.
     pub fn resolve(broker: &BrokerConfig, own: &BTreeMap<String, String>) -> Self {
-        let value = |name| group_value(broker, own, name);
-        let integer =
-            |name| if let Value::Integer(number) = value(name) { number } else { unreachable!("{name} is a number") };
-        let text = |name| if let Value::Text(text) = value(name) { text } else { unreachable!("{name} is a text") };
         Self {
-            reset: OffsetReset::parse(&text(RESET)).unwrap_or(OffsetReset::Latest),
-            lock_duration_ms: integer("share.record.lock.duration.ms"),
-            delivery_limit: integer("share.delivery.count.limit") as i16,
-            record_locks: integer("share.partition.max.record.locks"),
-            reads_committed: text("share.isolation.level") == "read_committed",
-            may_renew: value("share.renew.acknowledge.enable") == Value::Boolean(true),
-            dead_letter_topic: Some(text(DEAD_LETTER_TOPIC)).filter(|name| !name.is_empty()),
-            copies_records: value("errors.deadletterqueue.copy.record.enable") == Value::Boolean(true),
-            backoff_first_ms: integer("coreline.share.redelivery.backoff.ms"),
-            backoff_max_ms: integer("coreline.share.redelivery.backoff.max.ms"),
+            reset: OffsetReset::parse(&group_value(broker, own, group::SHARE_AUTO_OFFSET_RESET))
+                .unwrap_or(OffsetReset::Latest),
+            lock_duration_ms: group_value(broker, own, group::SHARE_RECORD_LOCK_DURATION_MS),
+            delivery_limit: group_value(broker, own, group::SHARE_DELIVERY_COUNT_LIMIT) as i16,
+            record_locks: group_value(broker, own, group::SHARE_PARTITION_MAX_RECORD_LOCKS),
+            reads_committed: group_value(broker, own, group::SHARE_ISOLATION_LEVEL) == "read_committed",
+            may_renew: group_value(broker, own, group::SHARE_RENEW_ACKNOWLEDGE_ENABLE),
+            dead_letter_topic: Some(group_value(broker, own, group::ERRORS_DEADLETTERQUEUE_TOPIC_NAME))
+                .filter(|name| !name.is_empty()),
+            copies_records: group_value(broker, own, group::ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE),
+            backoff_first_ms: group_value(broker, own, group::SHARE_REDELIVERY_BACKOFF_MS),
+            backoff_max_ms: group_value(broker, own, group::SHARE_REDELIVERY_BACKOFF_MAX_MS),
         }
     }
 

@@ -23,7 +23,7 @@ pub use inherited_file::{COPY, FILE, decode, encode, read};
 
 use super::BrokerConfig;
 use super::describe::{DynamicValues, Source, describe_broker};
-use super::key_scope::KeyScope;
+use super::key_definition::KeyScope;
 use super::resource_type::BROKER;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};

@@ -1,31 +1,28 @@
 //! What a node says of its settings: its part in the cluster, what has no effect, and what may surprise.
 
-use super::BrokerConfig;
 use super::broker::RACK_AWARE;
 use super::listeners::{Endpoint, Listener};
 use super::racks::MIN_RACKS_CAP;
+use super::typed_key::Key;
 use super::value::items;
+use super::{BrokerConfig, keys};
 use coreline_security::settings::{ClientSecurity, TokenCheck};
 use coreline_security::{Mechanism, Principal};
 use std::path::Path;
 
 /// Settings that ask for several replicas.
-const REPLICA_KEYS: [&str; 5] = [
-    "default.replication.factor",
-    "min.insync.replicas",
-    "offsets.topic.replication.factor",
-    "transaction.state.log.replication.factor",
-    "transaction.state.log.min.isr",
+const REPLICA_KEYS: [Key<i64>; 5] = [
+    keys::DEFAULT_REPLICATION_FACTOR,
+    keys::MIN_INSYNC_REPLICAS,
+    keys::OFFSETS_TOPIC_REPLICATION_FACTOR,
+    keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR,
+    keys::TRANSACTION_STATE_LOG_MIN_ISR,
 ];
 /// Settings that have no effect in a file, as in Kafka.
-const THROTTLE_KEYS: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
+const THROTTLE_KEYS: [&str; 2] =
+    [keys::LEADER_REPLICATION_THROTTLED_RATE.name, keys::FOLLOWER_REPLICATION_THROTTLED_RATE.name];
 /// Directories that systems empty: at boot, or of files that nobody has used for some days.
 const EMPTIED_DIRECTORIES: [&str; 2] = ["/tmp", "/var/tmp"];
-
-/// Returns true if a setting can only be made at run time.
-pub(super) fn has_no_effect_in_file(key: &str) -> bool {
-    THROTTLE_KEYS.contains(&key) || key == MIN_RACKS_CAP
-}
 
 impl BrokerConfig {
     /// Returns the node's part in its cluster, in a sentence.
@@ -149,8 +146,8 @@ impl BrokerConfig {
     }
 
     fn one_replica_notice(&self) -> Option<String> {
-        let asked = REPLICA_KEYS.iter().filter(|key| self.explicit(key).is_some() && self.integer(key) > 1);
-        let asked: Vec<String> = asked.map(|key| format!("{key}={}", self.integer(key))).collect();
+        let asked = REPLICA_KEYS.into_iter().filter(|key| self.explicit(key.name).is_some() && self.get(*key) > 1);
+        let asked: Vec<String> = asked.map(|key| format!("{key}={}", self.get(key))).collect();
         (!asked.is_empty()).then(|| {
             format!(
                 "this is a single-node cluster with one replica of each partition, so these settings are treated as \
@@ -167,7 +164,7 @@ impl BrokerConfig {
 
     /// Returns a notice if `min.insync.replicas` leaves nothing to spare, or asks for more replicas than topics have.
     fn in_sync_notice(&self) -> Option<String> {
-        let (factor, min) = (self.integer("default.replication.factor"), self.integer("min.insync.replicas"));
+        let (factor, min) = (self.get(keys::DEFAULT_REPLICATION_FACTOR), self.get(keys::MIN_INSYNC_REPLICAS));
         if min == 1 || min < factor || self.has_stored_factor() {
             return None;
         }
@@ -185,7 +182,8 @@ impl BrokerConfig {
     }
 
     fn selector_notice(&self) -> Option<String> {
-        let class = self.explicit("replica.selector.class").filter(|class| !["", RACK_AWARE].contains(class))?;
+        let class =
+            self.explicit(keys::REPLICA_SELECTOR_CLASS.name).filter(|class| !["", RACK_AWARE].contains(class))?;
         Some(format!("replica.selector.class={class} is not supported, so consumers fetch from leaders"))
     }
 
@@ -250,8 +248,8 @@ impl BrokerConfig {
     }
 
     fn heartbeat_notice(&self) -> Option<String> {
-        let interval = self.integer("broker.heartbeat.interval.ms");
-        let session = self.integer("broker.session.timeout.ms");
+        let interval = self.get(keys::BROKER_HEARTBEAT_INTERVAL_MS);
+        let session = self.get(keys::BROKER_SESSION_TIMEOUT_MS);
         (interval * 2 > session && !self.quorum.is_alone()).then(|| {
             format!(
                 "healthy brokers may be fenced, because broker.heartbeat.interval.ms={interval} is more than half of \
@@ -261,7 +259,7 @@ impl BrokerConfig {
     }
 
     fn cores_notice(&self) -> Option<String> {
-        let text = self.explicit("coreline.cores").filter(|_| !self.quorum.is_broker)?;
+        let text = self.explicit(keys::CORES.name).filter(|_| !self.quorum.is_broker)?;
         let is_one = !text.contains('-') && if text.contains(',') { items(text).count() == 1 } else { text == "1" };
         (!is_one).then(|| {
             format!("a controller without the broker role runs on one core, the first of coreline.cores={text}")

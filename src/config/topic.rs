@@ -6,11 +6,15 @@ use super::broker::parse_durability;
 use super::describe::{DynamicValues, Source};
 use super::find_key::topic_key;
 use super::key_definition::TopicDefinition;
-use super::topic_keys::{RETIRED_TOPIC_KEY, TOPIC_KEYS};
-use super::value::{ConfigError, Value, parse_value};
+use super::keys::topic::{self, TOPIC_KEYS};
+use super::typed_key::{FromText, Key};
+use super::value::{ConfigError, parse_value};
 use coreline_formats::log::batch::Compression;
 use coreline_formats::log::log_config::{Encoding, LogConfig, Ratio, Tiering, TimestampType};
 use std::collections::BTreeMap;
+
+/// Stored topics may have this key. It has no effect, because compressed batches are always validated.
+pub(super) const RETIRED_TOPIC_KEY: &str = "coreline.validate.compressed";
 
 /// Largest length of a value in characters, as in Kafka.
 const VALUE_LEN_MAX: usize = i16::MAX as usize;
@@ -59,7 +63,7 @@ fn lags_agree(value: impl Fn(&str) -> Option<String>) -> Result<(), ConfigError>
         let default = || topic_key(name).ok().and_then(|t| t.key.default.map(str::to_owned));
         value(name).or_else(default).and_then(|text| text.trim().parse::<i64>().ok())
     };
-    let (min, max) = (number("min.compaction.lag.ms"), number("max.compaction.lag.ms"));
+    let (min, max) = (number(topic::MIN_COMPACTION_LAG_MS.name), number(topic::MAX_COMPACTION_LAG_MS.name));
     match (min, max) {
         (Some(min), Some(max)) if min > max => Err(ConfigError::Conflict(format!(
             "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"
@@ -150,102 +154,97 @@ pub(super) fn effective(
     sources(definition, broker, dynamic, own).into_iter().next().map_or_else(|| default.to_owned(), |(.., text)| text)
 }
 
+/// All settings that apply to one topic.
+struct Layers<'a> {
+    broker: &'a BrokerConfig,
+    dynamic: DynamicValues<'a>,
+    own: &'a BTreeMap<String, String>,
+}
+
+impl Layers<'_> {
+    fn get<T: FromText>(&self, key: Key<T, TopicDefinition>) -> T {
+        let text = effective(key.definition, self.broker, self.dynamic, self.own);
+        let row = &key.definition.key;
+        // Stored values are valid for their own key, but a broker's value may break the rule of the topic's key.
+        let is_valid = parse_value(row.name, row.kind, row.rule, &text).is_ok();
+        row.read(is_valid.then_some(text.as_str()))
+    }
+}
+
 /// Returns the effective settings of a topic's log, and its `min.insync.replicas`.
 pub fn resolve_topic(
     broker: &BrokerConfig,
     dynamic: DynamicValues<'_>,
     own: &BTreeMap<String, String>,
 ) -> (LogConfig, i32) {
-    let value = |name: &str| {
-        let definition = TOPIC_KEYS.iter().find(|t| t.key.name == name).expect("a key of the table");
-        let key = &definition.key;
-        let text = effective(definition, broker, dynamic, own);
-        // Stored values are valid for their own key, but a broker's value may break the rule of the topic's key.
-        parse_value(key.name, key.kind, key.rule, &text).or_else(|_| {
-            let default = key.default.expect("every topic key has a default");
-            parse_value(key.name, key.kind, key.rule, default)
-        })
-    };
-    let number = |name: &str| match value(name) {
-        Ok(Value::Integer(n)) => n,
-        other => unreachable!("{name} is a number with a default, not {other:?}"),
-    };
-    let text = |name: &str| match value(name) {
-        Ok(Value::Text(text)) => text,
-        other => unreachable!("{name} is a text with a default, not {other:?}"),
-    };
-    let positive = |name: &str| u64::try_from(number(name)).unwrap_or(0);
-    let share = |name: &str| match value(name) {
-        Ok(Value::Double(share)) => share,
-        other => unreachable!("{name} is a share with a default, not {other:?}"),
-    };
-    let policies = match value("cleanup.policy") {
-        Ok(Value::List(policies)) => policies,
-        other => unreachable!("cleanup.policy is a list with a default, not {other:?}"),
-    };
+    let layers = Layers { broker, dynamic, own };
+    let number = |key: Key<i64, TopicDefinition>| layers.get(key);
+    let positive = |key| u64::try_from(number(key)).unwrap_or(0);
     // Use the stored text here, not the parsed value: if the text does not parse, the default policy must not delete
     // records of a topic that did not ask for it.
-    let policy = TOPIC_KEYS.iter().find(|t| t.key.name == "cleanup.policy").expect("a key of the table");
+    let policy = topic::CLEANUP_POLICY.definition;
     let deletes = effective(policy, broker, dynamic, own).split(',').any(|p| p.trim() == "delete");
-    let boolean = |name: &str| matches!(value(name), Ok(Value::Boolean(true)));
-    let encoding = |codec, level: Option<&str>| Encoding { codec, level: level.map(|name| number(name) as i32) };
-    let compression = match text("compression.type").as_str() {
+    let encoding = |codec, level: Option<Key<i64, TopicDefinition>>| Encoding {
+        codec,
+        level: level.map(|key| number(key) as i32),
+    };
+    let compression = match layers.get(topic::COMPRESSION_TYPE).as_str() {
         "uncompressed" => Some(encoding(Compression::None, None)),
-        "gzip" => Some(encoding(Compression::Gzip, Some("compression.gzip.level"))),
+        "gzip" => Some(encoding(Compression::Gzip, Some(topic::COMPRESSION_GZIP_LEVEL))),
         "snappy" => Some(encoding(Compression::Snappy, None)),
-        "lz4" => Some(encoding(Compression::Lz4, Some("compression.lz4.level"))),
-        "zstd" => Some(encoding(Compression::Zstd, Some("compression.zstd.level"))),
+        "lz4" => Some(encoding(Compression::Lz4, Some(topic::COMPRESSION_LZ4_LEVEL))),
+        "zstd" => Some(encoding(Compression::Zstd, Some(topic::COMPRESSION_ZSTD_LEVEL))),
         _ => None,
     };
-    let log_append = text("message.timestamp.type") == "LogAppendTime";
-    let local = |name: &str, total: &str| Some(number(name)).filter(|n| *n != -2).unwrap_or_else(|| number(total));
+    let log_append = layers.get(topic::MESSAGE_TIMESTAMP_TYPE) == "LogAppendTime";
+    let local = |key, total| Some(number(key)).filter(|n| *n != -2).unwrap_or_else(|| number(total));
     let tiering = super::tiering::is_enabled(own).then(|| {
-        let local_retention_ms = local("local.retention.ms", "retention.ms");
-        let local_retention_bytes = local("local.retention.bytes", "retention.bytes");
-        let lag = |name: &str, local: i64| Some(number(name)).filter(|n| *n != -1).unwrap_or(local);
+        let local_retention_ms = local(topic::LOCAL_RETENTION_MS, topic::RETENTION_MS);
+        let local_retention_bytes = local(topic::LOCAL_RETENTION_BYTES, topic::RETENTION_BYTES);
+        let lag = |key, local: i64| Some(number(key)).filter(|n| *n != -1).unwrap_or(local);
         Tiering {
             local_retention_ms,
             local_retention_bytes,
-            copies: !boolean("remote.log.copy.disable"),
-            copy_lag_ms: lag("remote.copy.lag.ms", local_retention_ms),
-            copy_lag_bytes: lag("remote.copy.lag.bytes", local_retention_bytes),
+            copies: !layers.get(topic::REMOTE_LOG_COPY_DISABLE),
+            copy_lag_ms: lag(topic::REMOTE_COPY_LAG_MS, local_retention_ms),
+            copy_lag_bytes: lag(topic::REMOTE_COPY_LAG_BYTES, local_retention_bytes),
             generation: super::tiering::generation(own),
         }
     });
     let config = LogConfig {
         tiering,
-        segment_bytes: positive("segment.bytes"),
-        segment_ms: number("segment.ms"),
-        segment_jitter_ms: number("segment.jitter.ms"),
+        segment_bytes: positive(topic::SEGMENT_BYTES),
+        segment_ms: number(topic::SEGMENT_MS),
+        segment_jitter_ms: number(topic::SEGMENT_JITTER_MS),
         deletes,
-        retention_ms: number("retention.ms"),
-        retention_bytes: number("retention.bytes"),
-        file_delete_delay_ms: number("file.delete.delay.ms"),
-        segment_index_bytes: positive("segment.index.bytes"),
-        index_interval_bytes: positive("index.interval.bytes"),
-        max_decompressed_message_bytes: usize::try_from(positive("max.decompressed.message.bytes"))
+        retention_ms: number(topic::RETENTION_MS),
+        retention_bytes: number(topic::RETENTION_BYTES),
+        file_delete_delay_ms: number(topic::FILE_DELETE_DELAY_MS),
+        segment_index_bytes: positive(topic::SEGMENT_INDEX_BYTES),
+        index_interval_bytes: positive(topic::INDEX_INTERVAL_BYTES),
+        max_decompressed_message_bytes: usize::try_from(positive(topic::MAX_DECOMPRESSED_MESSAGE_BYTES))
             .unwrap_or(usize::MAX),
-        max_message_bytes: usize::try_from(positive("max.message.bytes")).unwrap_or(usize::MAX),
+        max_message_bytes: usize::try_from(positive(topic::MAX_MESSAGE_BYTES)).unwrap_or(usize::MAX),
         message_timestamp_type: if log_append { TimestampType::LogAppendTime } else { TimestampType::CreateTime },
-        message_timestamp_before_max_ms: number("message.timestamp.before.max.ms"),
-        message_timestamp_after_max_ms: number("message.timestamp.after.max.ms"),
-        compacted: policies.iter().any(|p| p == "compact"),
-        min_cleanable_dirty_ratio: Ratio::new(share("min.cleanable.dirty.ratio")),
-        min_compaction_lag_ms: number("min.compaction.lag.ms"),
-        max_compaction_lag_ms: number("max.compaction.lag.ms"),
-        delete_retention_ms: number("delete.retention.ms"),
+        message_timestamp_before_max_ms: number(topic::MESSAGE_TIMESTAMP_BEFORE_MAX_MS),
+        message_timestamp_after_max_ms: number(topic::MESSAGE_TIMESTAMP_AFTER_MAX_MS),
+        compacted: layers.get(topic::CLEANUP_POLICY).iter().any(|p| p == "compact"),
+        min_cleanable_dirty_ratio: Ratio::new(layers.get(topic::MIN_CLEANABLE_DIRTY_RATIO)),
+        min_compaction_lag_ms: number(topic::MIN_COMPACTION_LAG_MS),
+        max_compaction_lag_ms: number(topic::MAX_COMPACTION_LAG_MS),
+        delete_retention_ms: number(topic::DELETE_RETENTION_MS),
         compression,
-        validate_key_schemas: boolean("coreline.key.schema.validation"),
-        validate_value_schemas: boolean("coreline.value.schema.validation"),
-        preallocate: boolean("preallocate"),
-        durability: parse_durability(Some(&text("coreline.durability"))),
-        flush_messages: number("flush.messages"),
-        flush_ms: number("flush.ms"),
+        validate_key_schemas: layers.get(topic::KEY_SCHEMA_VALIDATION),
+        validate_value_schemas: layers.get(topic::VALUE_SCHEMA_VALIDATION),
+        preallocate: layers.get(topic::PREALLOCATE),
+        durability: parse_durability(&layers.get(topic::DURABILITY)),
+        flush_messages: number(topic::FLUSH_MESSAGES),
+        flush_ms: number(topic::FLUSH_MS),
         is_mirrored: false,
         trashed_ms: None,
         topic_name: None,
     };
-    (config, i32::try_from(number("min.insync.replicas")).unwrap_or(i32::MAX))
+    (config, i32::try_from(number(topic::MIN_INSYNC_REPLICAS)).unwrap_or(i32::MAX))
 }
 
 #[cfg(test)]

@@ -3,14 +3,13 @@
 //! Kafka ignores keys that it does not know, and passes them on to its plugins. Here an unknown key is an error, because it
 //! is most likely misspelled; but what a plugin may read is accepted, so that the file of a running Kafka can be used.
 
-use super::acl_keys::acl_key_of_listener;
-use super::all_broker_keys::BROKER_KEYS;
+use super::acls::acl_key_of_listener;
 use super::config_providers::PROVIDERS;
-use super::find_key::{nearest, unknown};
+use super::connection_settings::listener_limit;
+use super::find_key::{broker_row, nearest, unknown};
 use super::key_definition::{Definition, Kind};
-use super::quota_keys::listener_limit;
+use super::keys::topic::TOPIC_KEYS;
 use super::security_keys::security_key;
-use super::topic_keys::TOPIC_KEYS;
 use super::unsupported_kafka_keys::{
     OF_IMAGES, OF_PLUGINS, RefusedKey, key_of_listener, refused_key, why_without_effect,
 };
@@ -124,7 +123,7 @@ pub(super) fn is_setting(key: &str) -> bool {
 
 /// Returns the definition of a key that the broker obeys.
 pub(super) fn obeyed_key(key: &str) -> Option<&'static Definition> {
-    BROKER_KEYS.iter().find(|d| d.name == key).or_else(|| key_of_one(key))
+    broker_row(key).or_else(|| key_of_one(key))
 }
 
 /// Returns the definition of a key that only one listener has: `listener.name.NAME.KEY`.

@@ -204,7 +204,7 @@ pub(super) const KEYS_WITHOUT_EFFECT: &[KeysWithoutEffect] = &[
     group("share groups work differently here, see share-groups.md", super::share_keys::UNUSED),
     group(
         "the group coordinator has fixed assignors and no warm-up tasks, see streams-groups.md",
-        super::membership_keys::UNUSED,
+        super::membership::UNUSED,
     ),
     group(
         "the Kerberos library obtains new tickets from the keytab, and never runs kinit",

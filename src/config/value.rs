@@ -113,11 +113,15 @@ pub fn parse_value(key: &str, kind: Kind, rule: Rule, text: &str) -> Result<Valu
             Value::Double(number.ok_or_else(|| invalid("not a number of type DOUBLE".to_owned()))?)
         }
         Kind::String | Kind::Password => Value::Text(text.to_owned()),
-        Kind::List if text.is_empty() => Value::List(Vec::new()),
-        Kind::List => Value::List(text.split(',').map(|item| item.trim().to_owned()).collect()),
+        Kind::List => Value::List(list(text)),
     };
     check(rule, &value).map_err(invalid)?;
     Ok(value)
+}
+
+/// Returns all items of a comma-separated list.
+pub(super) fn list(text: &str) -> Vec<String> {
+    if text.is_empty() { Vec::new() } else { text.split(',').map(|item| item.trim().to_owned()).collect() }
 }
 
 /// Returns the items of a comma-separated list that are not empty.

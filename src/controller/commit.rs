@@ -34,6 +34,7 @@ use coreline_cluster::controller::records::encode_records;
 use coreline_cluster::controller::required_levels::{self, keeps_cluster_running};
 use coreline_cluster::controller::voters::Voter;
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, MetadataRecord, Outcome};
+use coreline_config::keys;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_io::sync::{OneshotReceiver, OneshotSender};
@@ -48,7 +49,6 @@ use std::rc::Rc;
 
 /// An entry takes no more commands once its records have this size: it has to fit into a message to other nodes.
 const ENTRY_BYTES: usize = 4 << 20;
-const FACTOR: &str = "default.replication.factor";
 
 /// Commands that were evaluated, each on the image that results from those before it.
 struct Evaluated {
@@ -335,7 +335,8 @@ impl Committer {
         };
         let disk_of = |id: BrokerId| self.brokers.disk_of(id);
         let reports = self.comparison.reports();
-        let factor = self.node.config.explicit(FACTOR).map(|_| self.node.config.integer(FACTOR));
+        let key = keys::DEFAULT_REPLICATION_FACTOR;
+        let factor = self.node.config.explicit(key.name).map(|_| self.node.config.get(key));
         let mut context = Context {
             num_partitions: self.node.config.num_partitions,
             replication_factor: factor.map_or(-1, |factor| i16::try_from(factor).unwrap_or(i16::MAX)),

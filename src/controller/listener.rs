@@ -4,7 +4,7 @@ use crate::Controller;
 use bytes::{BufMut, Bytes};
 use coreline_cluster::controller::node_messages::{self, NodeResponse};
 use coreline_cluster::controller::{CommandError, NamedAddress};
-use coreline_config::{ConnectionRules, ListenerId, ListenerRules};
+use coreline_config::{ConnectionRules, ListenerId, ListenerRules, keys};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::frame::{begin_response, finish_response};
 use coreline_formats::protocol::node_call::{NodeCallRequest, NodeCallResponse};
@@ -64,9 +64,11 @@ impl Controller {
             meters,
             security,
         };
-        let own = config.limit_of_listener(&configured.name, "max.connections").map_or(usize::MAX, |max| max as usize);
+        let own =
+            config.limit_of_listener(&configured.name, keys::MAX_CONNECTIONS).map_or(usize::MAX, |max| max as usize);
         let connections = CONNECTIONS_MAX.min(config.controller_connections_max).min(own);
-        let per_second = config.limit_of_listener(&configured.name, "max.connection.creation.rate").unwrap_or(u32::MAX);
+        let per_second =
+            config.limit_of_listener(&configured.name, keys::MAX_CONNECTION_CREATION_RATE).unwrap_or(u32::MAX);
         let is_guarded = configured.security != ListenerSecurity::default();
         let listeners = vec![ListenerRules { max: usize::MAX, per_second, is_guarded }];
         let windows = config.quota_windows().clients;

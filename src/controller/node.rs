@@ -10,9 +10,9 @@ use coreline_cluster::controller::raft_node::{Input, RaftNode};
 use coreline_cluster::controller::voters::{Voter, first_voter_id};
 use coreline_cluster::controller::{ClusterImage, Command, NamedAddress};
 use coreline_cluster::settings::dynamic_values;
-use coreline_cluster::stalls::{THRESHOLD_KEY, Thresholds};
-use coreline_config::BrokerConfig;
+use coreline_cluster::stalls::Thresholds;
 use coreline_config::policy::{self, Settings};
+use coreline_config::{BrokerConfig, keys};
 use coreline_formats::ids::BrokerId;
 use coreline_io::sync::Notify;
 use coreline_io::{Runtime, TaskGroup, within};
@@ -171,7 +171,7 @@ impl Node {
     }
 
     pub(super) fn thresholds(&self) -> Thresholds {
-        Thresholds::from_millis(self.config.integer(THRESHOLD_KEY))
+        Thresholds::from_millis(self.config.get(keys::STALL_THRESHOLD_MS))
     }
 
     /// Returns the time of the monotonic clock.

@@ -30,7 +30,7 @@ use coreline_cluster::controller::meta_properties::{MetaProperties, new_id};
 use coreline_cluster::controller::raft_node::{Input, RaftNode, RaftOptions};
 use coreline_cluster::controller::records::encode_records;
 use coreline_cluster::controller::{ClusterImage, MetadataRecord};
-use coreline_config::BrokerConfig;
+use coreline_config::{BrokerConfig, keys};
 use coreline_io::{Runtime, TaskGroup};
 use coreline_jobs::Jobs;
 use coreline_node::controller_handle::ControllerHandle;
@@ -91,7 +91,7 @@ impl Controller {
         // A node that has voted belongs to a cluster, even if it has not got any metadata yet.
         let is_new = is_empty && durable.log.hard_state.as_ref().is_none_or(|state| state.term == 0);
         let first_users = FirstUsers::read(&runtime, log.directory(), image.as_ref()).await?;
-        let session = Duration::from_millis(config.integer("broker.session.timeout.ms").unsigned_abs());
+        let session = Duration::from_millis(config.get(keys::BROKER_SESSION_TIMEOUT_MS).unsigned_abs());
 
         // A part gets handles only to parts that exist already, so calls between them cannot form a cycle.
         let (workers, long_workers) = (helpers.workers.clone(), helpers.long_workers.clone());

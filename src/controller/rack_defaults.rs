@@ -7,8 +7,8 @@ use super::node::Node;
 use super::published_images::Publisher;
 use super::submit::Submitter;
 use coreline_cluster::controller::{Command, CommandError, Outcome, RackSettings};
-use coreline_config::BrokerConfig;
 use coreline_config::racks::{LEADER_RACKS, MIN_RACKS};
+use coreline_config::{BrokerConfig, keys};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Returns the settings that the file does not leave at their defaults.
 fn of_file(config: &BrokerConfig) -> impl Iterator<Item = (&'static str, String)> {
     let min = Some(RackSettings::of_node(config).min).filter(|min| *min > 1);
-    let leaders = Some(config.items(LEADER_RACKS).join(",")).filter(|racks| !racks.is_empty());
+    let leaders = Some(config.get(keys::LEADER_RACKS).join(",")).filter(|racks| !racks.is_empty());
     min.map(|min| (MIN_RACKS, min.to_string())).into_iter().chain(leaders.map(|racks| (LEADER_RACKS, racks)))
 }
 

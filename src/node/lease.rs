@@ -5,7 +5,7 @@
 //! one of two proofs: a recent heartbeat that the active controller has accepted, or recent fetches of all replicas
 //! that could be elected in its place. With the second one, partitions stay available while there is no active controller.
 
-use coreline_config::BrokerConfig;
+use coreline_config::{BrokerConfig, keys};
 use coreline_formats::ids::PartitionId;
 use coreline_io::Monotonic;
 use std::cell::{Cell, OnceCell};
@@ -14,7 +14,7 @@ use std::time::Duration;
 /// Returns for how long a heartbeat is a proof, from the time when it was sent. It counts only once the broker has the metadata
 /// of that time. So after this long, each broker has a change, or knows that it may lack one.
 pub fn duration(config: &BrokerConfig) -> Duration {
-    Duration::from_millis(config.integer("broker.session.timeout.ms").unsigned_abs()) / 2
+    Duration::from_millis(config.get(keys::BROKER_SESSION_TIMEOUT_MS).unsigned_abs()) / 2
 }
 
 /// Returns true if all replicas of a partition that could be elected still fetch it from this broker.

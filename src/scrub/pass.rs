@@ -3,12 +3,12 @@
 use crate::checkpoint::Progress;
 use crate::findings::Findings;
 use crate::replicas::local_bytes;
+use coreline_config::keys::SCRUB_INTERVAL_MS;
 use coreline_formats::ids::PartitionId;
 use coreline_jobs::{Job, Kind};
 use coreline_store::Verified;
 use std::time::Duration;
 
-const INTERVAL: &str = "coreline.scrub.interval.ms";
 /// A node that has just started has other work. One that has never scrubbed may well be a short-lived one.
 const RESUMES_AFTER: Duration = Duration::from_secs(60);
 const FIRST_AFTER: Duration = Duration::from_secs(3600);
@@ -20,7 +20,8 @@ const REPLICA_BYTES: u64 = 64 << 10;
 /// Returns at once if the scrubber is off.
 pub(crate) async fn run(findings: &Findings) {
     let (shard, checkpoint) = (&findings.shard, &findings.checkpoint);
-    let (runtime, interval) = (&shard.runtime, Duration::from_millis(shard.config.integer(INTERVAL).unsigned_abs()));
+    let (runtime, interval) =
+        (&shard.runtime, Duration::from_millis(shard.config.get(SCRUB_INTERVAL_MS).unsigned_abs()));
     if interval.is_zero() {
         return;
     }
@@ -53,7 +54,7 @@ async fn verify_all(
 ) {
     let (shard, runtime) = (&findings.shard, &findings.shard.runtime);
     job.waits_for(
-        format_args!("a pass takes longer than {INTERVAL}"),
+        format_args!("a pass takes longer than {SCRUB_INTERVAL_MS}"),
         "check the load of the disks, or raise that setting",
     );
     let mut ids = findings.replicas("").await;

@@ -14,7 +14,7 @@ use bearer::{BearerTokens, Rejection};
 use coreline_client::now_ms;
 use coreline_client::users::fill_randomly;
 use coreline_cluster::controller::security::SecurityImage;
-use coreline_config::BrokerConfig;
+use coreline_config::{BrokerConfig, keys};
 use coreline_node::net::on_behalf::Asker;
 use coreline_node::security::audit;
 use coreline_node::security::disconnections::{Disconnections, LoginMark};
@@ -27,7 +27,7 @@ use coreline_security::keyring::{Keyring, Unreadable};
 use coreline_security::protocol::ScramHash;
 use coreline_security::scram::ScramCredential;
 use coreline_security::server_login::LOGGED_CHARS;
-use coreline_security::wrong_passwords::{Attempt, Guess, INTERVAL_KEY};
+use coreline_security::wrong_passwords::{Attempt, Guess};
 use coreline_security::{Groups, Identity, Mechanism, Principal, Resource, Rights, Secret, SecurityProtocol};
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
@@ -342,7 +342,10 @@ impl Logins {
             remembered: Mutex::default(),
             checks: Arc::new(Semaphore::new(CHECKS_MAX)),
             credential_keys: config.credential_keys.clone(),
-            guard: (PasswordGuard::default(), Duration::from_millis(config.integer(INTERVAL_KEY).unsigned_abs())),
+            guard: (
+                PasswordGuard::default(),
+                Duration::from_millis(config.get(keys::FAILED_AUTHENTICATION_INTERVAL_MS).unsigned_abs()),
+            ),
             failures: LimitedLog::of("console authentication failed"),
             tokens: BearerTokens::new(config),
             missing_claims: MissingClaimLog::default(),

@@ -2,6 +2,7 @@
 
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::partition_names::in_words;
+use coreline_config::keys;
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_io::{Monotonic, within};
 use coreline_jobs::{Job, Kind};
@@ -40,7 +41,7 @@ impl Feature for Losses {
 
 async fn watch_transactions(shard: Rc<Shard>) {
     let patience =
-        Duration::from_millis(shard.config.integer("transaction.max.timeout.ms").unsigned_abs()) + INTERVAL * 2;
+        Duration::from_millis(shard.config.get(keys::TRANSACTION_MAX_TIMEOUT_MS).unsigned_abs()) + INTERVAL * 2;
     let mut jobs: BTreeMap<(PartitionId, Offset), Job> = BTreeMap::new();
     loop {
         shard.runtime.sleep(INTERVAL).await;

@@ -11,9 +11,9 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::object_store::production_of;
 use coreline_cluster::settings::cluster_values;
 use coreline_cluster::singleton_tasks::runner;
-use coreline_config::BrokerConfig;
-use coreline_config::backup::{DELETE_DELAY, INTERVAL, KEEP};
+use coreline_config::backup::INTERVAL;
 use coreline_config::tiering::URL;
+use coreline_config::{BrokerConfig, Key, keys};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use coreline_formats::protocol::ApiKey;
@@ -99,9 +99,13 @@ pub(super) fn plug(shard: &Rc<Shard>, transactions: &Rc<Transactions>) -> Rc<dyn
 /// Returns the schedule, as stored for the cluster or else as in the file; `None` if backups are disabled.
 fn schedule_of(config: &BrokerConfig, image: &ClusterImage) -> Option<Schedule> {
     let stored = cluster_values(image);
-    let duration = |key| Duration::from_millis(config.effective_integer(stored, key).unsigned_abs());
+    let duration = |key: Key<i64>| Duration::from_millis(config.effective(stored, key).unsigned_abs());
     let interval = config.effective_backup_interval(stored)?;
-    Some(Schedule { interval, delete_delay: duration(DELETE_DELAY), keep: duration(KEEP) })
+    Some(Schedule {
+        interval,
+        delete_delay: duration(keys::BACKUP_DELETE_DELAY_MS),
+        keep: duration(keys::BACKUP_KEEP_MS),
+    })
 }
 
 /// The last shard of a broker takes or watches the backups, because shard 0 has the controller.

@@ -6,7 +6,8 @@ use coreline_cluster::controller::object_store::may_have_objects;
 use coreline_cluster::controller::{Command, TopicImage};
 use coreline_cluster::protections::{check_without_store, topic_settings};
 use coreline_cluster::singleton_tasks::runner;
-use coreline_config::tiering::{CACHE_BYTES, COPY_RATE, FETCH_RATE, INTERVAL, URL, generation, is_enabled};
+use coreline_config::tiering::{URL, generation, is_enabled};
+use coreline_config::{Key, keys};
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use coreline_formats::log::retention::{LocalFacts, Policy};
 use coreline_io::objects::{ObjectError, SharedObjectStore};
@@ -60,17 +61,17 @@ pub(crate) fn start(shard: &Rc<Shard>, store: Option<SharedObjectStore>) -> Resu
         shard.store.use_tiers(None, runtime);
         return check_without_store(topic_settings(&image));
     };
-    let setting = |key| shard.config.integer(key).unsigned_abs();
+    let setting = |key: Key<i64>| shard.config.get(key).unsigned_abs();
     // A share of 0 would stop all transfers.
     let share_of = |rate| (setting(rate) / shard.shards as u64).max(1);
     let options = Options {
         has_tiered_topics: image.topics().any(|topic| is_enabled(&topic.configs)),
         watches_store: shard.id == ShardId(0),
         keeps_backups: true,
-        interval: Duration::from_millis(setting(INTERVAL)),
-        cache_bytes: usize::try_from(setting(CACHE_BYTES)).unwrap_or(usize::MAX),
-        copy_bytes_per_second: share_of(COPY_RATE),
-        fetch_bytes_per_second: share_of(FETCH_RATE),
+        interval: Duration::from_millis(setting(keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS)),
+        cache_bytes: usize::try_from(setting(keys::REMOTE_STORAGE_CACHE_BYTES)).unwrap_or(usize::MAX),
+        copy_bytes_per_second: share_of(keys::REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND),
+        fetch_bytes_per_second: share_of(keys::REMOTE_LOG_MANAGER_FETCH_MAX_BYTES_PER_SECOND),
         ..Options::default()
     };
     let logs = Rc::new(ShardLogs { shard: Rc::downgrade(shard), began: runtime.now() });

@@ -8,7 +8,8 @@ use coreline_cluster::controller::object_store::may_have_objects;
 use coreline_cluster::controller::{Command, CommandError, Outcome, TopicImage};
 use coreline_cluster::settings::{cluster_values, dynamic_values};
 use coreline_cluster::singleton_tasks::runner;
-use coreline_config::deletion::{MIN_FREE_PERCENT, trash_ms};
+use coreline_config::deletion::trash_ms;
+use coreline_config::keys::TOPIC_TRASH_MIN_FREE_PERCENT;
 use coreline_formats::ids::PartitionId;
 use coreline_io::Monotonic;
 use coreline_jobs::{Job, Kind};
@@ -48,7 +49,7 @@ const fn is_worth_purging(bytes: u64, is_tiered: bool, missing_bytes: u64) -> bo
 }
 
 fn min_free_percent(shard: &Shard) -> u64 {
-    shard.config.effective_integer(cluster_values(&shard.image()), MIN_FREE_PERCENT).unsigned_abs()
+    shard.config.effective(cluster_values(&shard.image()), TOPIC_TRASH_MIN_FREE_PERCENT).unsigned_abs()
 }
 
 /// Returns the number and the name of each disk that is nearly full, and the bytes that it lacks.
@@ -74,7 +75,7 @@ pub(crate) async fn lacks_room(shard: &Shard, topic: &TopicImage) -> Option<Stri
         if is_worth_purging(bytes_on(shard, topic, disk).await, may_have_objects(topic), missing_bytes) {
             return Some(format!(
                 "{} would be purged from the trash at once, because {name} on broker {} has less free space than \
-                 {MIN_FREE_PERCENT}={}",
+                 {TOPIC_TRASH_MIN_FREE_PERCENT}={}",
                 topic.name,
                 shard.node_id(),
                 min_free_percent(shard)
@@ -219,7 +220,7 @@ impl Trash {
                     topics = count,
                     missing_bytes,
                     "purged topics from the trash before they expired, because {name} has less free space than \
-                     {MIN_FREE_PERCENT}={percent}"
+                     {TOPIC_TRASH_MIN_FREE_PERCENT}={percent}"
                 );
                 has_purged = true;
             }

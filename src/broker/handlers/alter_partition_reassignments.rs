@@ -5,7 +5,7 @@ use super::support::metadata_access::MetadataAccess;
 use coreline_cluster::controller::commands::{PARTITIONS_PER_COMMAND_MAX, Reassignment};
 use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_cluster::settings::dynamic_values;
-use coreline_config::ListenerId;
+use coreline_config::{ListenerId, keys};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::codec::text;
@@ -77,7 +77,8 @@ async fn alter(
             refused.push(refusal);
         }
     }
-    let unclean = node.config.flag(dynamic_values(&node.image(), node.node_id()), "unclean.leader.election.enable");
+    let unclean =
+        node.config.effective(dynamic_values(&node.image(), node.node_id()), keys::UNCLEAN_LEADER_ELECTION_ENABLE);
     let factor_may_change = request.allow_replication_factor_change;
     let command = Command::AlterReassignments { reassignments, factor_may_change, unclean };
     let mut altered = match node.controller.submit_within(node.runtime, command, request.timeout_ms).await {

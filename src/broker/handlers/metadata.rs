@@ -5,6 +5,7 @@
 use super::support::missing_topics::MissingTopics;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_cluster::settings::cluster_values;
+use coreline_config::keys;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_formats::log::local_schema_logs::is_local_log;
@@ -72,7 +73,9 @@ pub(super) async fn handle(
     let mut refused = BTreeMap::new();
     if let Wanted::Some { names, .. } = &mut wanted {
         let creates = request.allow_auto_topic_creation
-            && shard.controller.look(|image| shard.config.flag(cluster_values(image), "auto.create.topics.enable"));
+            && shard
+                .controller
+                .look(|image| shard.config.effective(cluster_values(image), keys::AUTO_CREATE_TOPICS_ENABLE));
         refused = take_refused(&shard.runtime, names, rights, &shard.image(), creates).await;
         if creates {
             refused.extend(missing_topics.create(shard, &context.usage, names).await);

@@ -12,7 +12,7 @@ use super::topic_metrics::OtherTopics;
 use super::write_page::write_page;
 use bytes::Bytes;
 use coreline_cluster::controller::elections::ElectionSettings;
-use coreline_config::{BrokerConfig, METRICS_TOKEN};
+use coreline_config::{BrokerConfig, METRICS_TOKEN, keys};
 use coreline_controller::QuorumStatus;
 use coreline_formats::ids::BrokerId;
 use coreline_io::sync::{Notify, Semaphore};
@@ -335,7 +335,7 @@ impl Endpoint {
             None => None,
         };
         let config = Arc::clone(&serving.config);
-        let kafka_names = config.text("coreline.metrics.kafka.names") == "on";
+        let kafka_names = config.get(keys::METRICS_KAFKA_NAMES) == "on";
         let disk = within(&self.runtime, limit, disk_space(&self.runtime, &config.data_dir)).await.flatten();
         let (image, quorum) = (serving.metadata.image(), (serving.quorum)());
         // A controller alone has no shards, but it must store the metadata.

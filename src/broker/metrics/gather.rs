@@ -1,7 +1,7 @@
 //! Gathers the report of one shard, in short steps.
 
 use super::top_clients::CANDIDATES;
-use coreline_config::PollChoice;
+use coreline_config::{PollChoice, keys};
 use coreline_formats::ids::TopicId;
 use coreline_io::Counters;
 use coreline_monitoring::latency::Span;
@@ -76,7 +76,7 @@ async fn fetches(shard: &Shard, report: &mut ShardReport, known: impl Fn(TopicId
 
 /// Returns the time before which the last batch of a late transaction was written.
 fn late_before_ms(shard: &Shard) -> i64 {
-    shard.runtime.wall_ms() - shard.config.integer("transaction.max.timeout.ms") - LATE_MS
+    shard.runtime.wall_ms() - shard.config.get(keys::TRANSACTION_MAX_TIMEOUT_MS) - LATE_MS
 }
 
 /// Adds latencies, one histogram in each step: each has three thousand cells.

@@ -1,8 +1,9 @@
 //! Finds what is wrong with this node. Health checks, metrics and DescribeHealth all report these findings, so they agree.
 
 use coreline_cluster::controller::credential_encryption::forgotten_key;
+use coreline_cluster::stalls::Thresholds;
 use coreline_cluster::stalls::self_check::Symptom;
-use coreline_cluster::stalls::{THRESHOLD_KEY, Thresholds};
+use coreline_config::keys;
 use coreline_formats::protocol::describe_health::SLOW_DISK;
 use coreline_io::{Monotonic, within};
 use coreline_node::Shard;
@@ -187,7 +188,7 @@ pub(crate) async fn has_full_disk(shard: &Shard) -> Result<bool, String> {
 
 /// Returns what the cores of a broker say about themselves, without any access to the disk.
 pub(super) async fn problems_of_cores(shard: &Shard) -> Vec<Problem> {
-    let hung = Thresholds::from_millis(shard.config.integer(THRESHOLD_KEY)).hung();
+    let hung = Thresholds::from_millis(shard.config.get(keys::STALL_THRESHOLD_MS)).hung();
     let ask = async |core| match within(&shard.runtime, RESPONSE_MAX, shard.mesh.probe(core, Request::Health)).await {
         Some(Ok(Reply::Health { disk_is_full, unfinished_write, may_be_replaced })) => [
             (unfinished_write >= hung).then_some(Problem::HungDisk),

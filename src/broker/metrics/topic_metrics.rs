@@ -4,6 +4,7 @@ use super::node_report::NodeReport;
 use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_cluster::controller::leader_racks::LeaderRacks;
 use coreline_cluster::controller::{InSyncRule, PartitionImage, RackSettings};
+use coreline_config::{Key, keys};
 use coreline_formats::ids::TopicId;
 use coreline_monitoring::metrics::{Family, Kind, Page};
 use coreline_node::metrics::{ShardReport, TopicFetches};
@@ -218,9 +219,9 @@ pub(super) async fn put_topics(
 ) {
     let sums = topic_sums(&mut node.shards, pause).await;
     let node = &*node;
-    let limit = |key| usize::try_from(node.config.integer(key)).unwrap_or(0);
-    let mut topics = Shown::<TopicSums>::first(limit("coreline.metrics.topics.max"));
-    let mut partitions = Shown::<PartitionFacts>::first(limit("coreline.metrics.partitions.max"));
+    let limit = |key: Key<i64>| usize::try_from(node.config.get(key)).unwrap_or(0);
+    let mut topics = Shown::<TopicSums>::first(limit(keys::METRICS_TOPICS_MAX));
+    let mut partitions = Shown::<PartitionFacts>::first(limit(keys::METRICS_PARTITIONS_MAX));
     let (mut counts, mut all) = (Counts::default(), PartitionFacts::default());
     let of_node = ElectionSettings::of_node(&node.config);
     for topic in node.image.topics() {

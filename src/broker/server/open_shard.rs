@@ -5,8 +5,8 @@ use super::node::Node;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::disks::choice::homes;
 use coreline_cluster::settings::cluster_values;
-use coreline_cluster::stalls::{THRESHOLD_KEY, Thresholds};
-use coreline_config::ListenerId;
+use coreline_cluster::stalls::Thresholds;
+use coreline_config::{ListenerId, keys};
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_io::TaskGroup;
 use coreline_io::sync::Semaphore;
@@ -90,7 +90,7 @@ async fn open_stores(
     let me = BrokerId(node.config.node_id);
     let shards = image.shards_of(me);
     let owned = image.topics().flat_map(|topic| topic.partitions_on(me, ctx.shard.0, shards)).map(|(id, _)| id);
-    let thresholds = Thresholds::from_millis(node.config.integer(THRESHOLD_KEY));
+    let thresholds = Thresholds::from_millis(node.config.get(keys::STALL_THRESHOLD_MS));
     Ok(Stores::of_several(disks::start(&ctx.runtime, disks, options, thresholds, &homes, owned).await))
 }
 
@@ -133,7 +133,7 @@ pub(super) async fn open(
     store.set_up(move |store| {
         let (config, metadata) = (config.clone(), metadata.clone());
         store.expire_producers_every(Duration::from_millis(
-            config.integer("producer.id.expiration.check.interval.ms").unsigned_abs(),
+            config.get(keys::PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS).unsigned_abs(),
         ));
         store.keep_free(move |size_bytes| {
             metadata.look(|image| config.effective_disk_reserve(cluster_values(image), size_bytes))

@@ -1,7 +1,7 @@
 //! Forwards client metrics with OTLP over HTTP, from a thread of its own. A collector that is slow or down costs metrics, never
 //! a client's time: the queue is bounded, and what does not fit is dropped and counted.
 
-use coreline_config::BrokerConfig;
+use coreline_config::{BrokerConfig, keys};
 use coreline_http_client::{BlockingClient, Via};
 use coreline_io::TaskGroup;
 use coreline_monitoring::telemetry::{PUSH_BYTES_MAX, Sender, decompressed, otlp};
@@ -44,7 +44,7 @@ impl Forwarder {
     /// Starts the thread, if the settings name an endpoint.
     pub(super) fn start(shard: &Rc<Shard>) -> Option<Self> {
         let url =
-            shard.config.explicit("coreline.telemetry.otlp.endpoint").map(str::trim).filter(|url| !url.is_empty())?;
+            shard.config.explicit(keys::TELEMETRY_OTLP_ENDPOINT.name).map(str::trim).filter(|url| !url.is_empty())?;
         let (queue, pushes) = flume::bounded(QUEUED_MAX);
         let counters = Arc::<Counters>::default();
         let exporter =
@@ -128,7 +128,7 @@ impl Exporter {
     fn export(&mut self, body: Vec<u8>) -> Result<(), String> {
         let client = self.client.take().map_or_else(|| self.new_client(), Ok)?;
         let mut request = request_to(&self.url).method("POST").header("content-type", "application/x-protobuf");
-        if let Some(secret) = self.config.explicit("coreline.telemetry.otlp.authorization") {
+        if let Some(secret) = self.config.explicit(keys::TELEMETRY_OTLP_AUTHORIZATION.name) {
             request = request.header("authorization", secret);
         }
         let response = client.send(request, body.into(), Via::Direct).map_err(|error| in_words(&error))?;
@@ -140,7 +140,7 @@ impl Exporter {
     }
 
     fn new_client(&self) -> Result<BlockingClient, String> {
-        let ca_file = self.config.explicit("coreline.telemetry.otlp.ca.file");
+        let ca_file = self.config.explicit(keys::TELEMETRY_OTLP_CA_FILE.name);
         let setting = |key: &str| match key {
             "ssl.truststore.location" => ca_file.map(str::to_owned),
             "ssl.truststore.type" => ca_file.map(|_| "PEM".to_owned()),

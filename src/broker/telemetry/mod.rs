@@ -6,6 +6,7 @@ mod forwarder;
 pub(crate) mod get_telemetry_subscriptions;
 pub(crate) mod push_telemetry;
 
+use coreline_config::keys;
 use coreline_formats::error_code::ErrorCode;
 use coreline_monitoring::metrics::{Family, Samples, Value};
 use coreline_monitoring::telemetry::{Collector, Sender};
@@ -37,7 +38,7 @@ pub(crate) struct Telemetry {
 impl Telemetry {
     pub(crate) fn new(shard: &Rc<Shard>) -> Self {
         let owner = ShardId::last(shard.shards);
-        let collector = RefCell::new(Collector::new(shard.config.integer("telemetry.max.bytes") as usize));
+        let collector = RefCell::new(Collector::new(shard.config.get(keys::TELEMETRY_MAX_BYTES) as usize));
         let forwarder = if shard.id == owner { Forwarder::start(shard) } else { None };
         Self { shard: Rc::clone(shard), owner, collector, forwarder }
     }

@@ -9,7 +9,8 @@ use coreline_backup::{Archive, Head};
 use coreline_client::in_words::{counted, not_found, printable};
 use coreline_cluster::controller::TopicImage;
 use coreline_cluster::controller::object_store::restore_of;
-use coreline_config::tiering::{URL, generation, is_enabled};
+use coreline_config::keys;
+use coreline_config::tiering::{generation, is_enabled};
 use coreline_formats::ids::TopicId;
 use coreline_tiering::{Bucket, TierError};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -139,7 +140,9 @@ fn soft_delete(url: &str) -> Option<&'static str> {
 /// Returns the output, and true unless tiered storage keeps records.
 pub(super) async fn run(args: &PurgeArgs) -> Result<(String, bool), String> {
     let config = args.settings.config()?;
-    if let Some(kept) = soft_delete(&config.text(URL)).filter(|_| !args.except_soft_deleted) {
+    if let Some(kept) =
+        soft_delete(&config.get(keys::REMOTE_STORAGE_URL).unwrap_or_default()).filter(|_| !args.except_soft_deleted)
+    {
         return Err(refusal(&format!("{kept}. This command cannot see that setting"), &["--except-soft-deleted"]));
     }
     let (bucket, archive) = StoreSettings::open(&config).await?;

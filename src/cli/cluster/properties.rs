@@ -4,8 +4,8 @@ use super::plan::{COPIES, Node, Plan, is_loopback};
 use crate::table::joined;
 use coreline_config::founding::{self, FOLDER, can_be_stored, with_folder};
 use coreline_config::{
-    BrokerConfig, Endpoint, Unused, VariableSource, backup, deletion, is_password, is_value_used, parse_properties,
-    racks, replace_variables, tiering, topic_key, unused_settings,
+    BrokerConfig, Endpoint, Unused, VariableSource, backup, deletion, is_password, is_value_used, keys,
+    parse_properties, racks, replace_variables, tiering, topic_key, unused_settings,
 };
 use coreline_security::keyring;
 use std::collections::{BTreeMap, BTreeSet};
@@ -90,7 +90,12 @@ fn of_security(plan: &Plan) -> Settings {
 
 /// Returns true if the nodes must get the credentials of the object store from their environment.
 pub(super) fn uses_instance_credentials(plan: &Plan) -> bool {
-    let credentials = [tiering::ACCESS_KEY, tiering::CREDENTIALS_FILE, tiering::ACCOUNT_FILE, tiering::AMBIENT];
+    let credentials = [
+        keys::REMOTE_STORAGE_ACCESS_KEY_ID.name,
+        keys::REMOTE_STORAGE_CREDENTIALS_FILE.name,
+        keys::REMOTE_STORAGE_SERVICE_ACCOUNT_FILE.name,
+        keys::REMOTE_STORAGE_INSTANCE_CREDENTIALS.name,
+    ];
     plan.backup.as_ref().is_some_and(|url| !url.starts_with("file://"))
         && credentials.iter().all(|key| !plan.settings.contains_key(*key))
 }
@@ -111,7 +116,7 @@ fn of_cluster(plan: &Plan) -> Settings {
         all.extend(settings([(tiering::URL, url), (backup::INTERVAL, "60000")]));
     }
     if uses_instance_credentials(plan) {
-        all.extend(settings([(tiering::AMBIENT, "true")]));
+        all.extend(settings([(keys::REMOTE_STORAGE_INSTANCE_CREDENTIALS.name, "true")]));
     }
     all
 }
@@ -154,7 +159,9 @@ impl NodeFiles {
         let memory = SHARED_MEMORY.iter().filter(|_| plan.has_neighbours(node));
         let memory = overridden(memory.map(|key| ((*key).to_owned(), SHARED_MEMORY_BYTES.to_string())).collect());
         let (security, cluster) = (overridden(of_security(plan)), overridden(of_cluster(plan)));
-        let is_stored = |key: &str| can_be_stored(key) && key != tiering::URL && key != tiering::AMBIENT;
+        let is_stored = |key: &str| {
+            can_be_stored(key) && key != tiering::URL && key != keys::REMOTE_STORAGE_INSTANCE_CREDENTIALS.name
+        };
         let (stored, mut shared): (Settings, Settings) = cluster.into_iter().partition(|(key, _)| is_stored(key));
         shared.extend(more);
         let stored = joined(stored.iter().map(|(key, value)| format!("{key}={value}")), ",");

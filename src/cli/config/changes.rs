@@ -6,7 +6,7 @@ use crate::table::joined;
 use coreline_client::in_words::printable;
 use coreline_cluster::controller::default_replicas::{factor_for, min_in_sync};
 use coreline_cluster::controller::required_levels::RELEASE;
-use coreline_config::{BrokerConfig, DynamicValues, METRICS_TOKEN, deletion};
+use coreline_config::{BrokerConfig, METRICS_TOKEN, deletion, keys};
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_formats::protocol::topic_name::STATE_TOPIC;
 use coreline_security::acl_binding::Permission;
@@ -136,7 +136,7 @@ fn copies_of_mirrors(config: &BrokerConfig, facts: &ClusterFacts) -> Option<Stri
 fn auto_join(config: &BrokerConfig) -> Option<String> {
     let text = "a single voter waits for 2 controllers that join by themselves; for a quorum of 2, run coreline quorum add \
                 --allow-two-voters";
-    config.flag(DynamicValues::default(), "controller.quorum.auto.join.enable").then(|| text.to_owned())
+    config.get(keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE).then(|| text.to_owned())
 }
 
 fn metrics(config: &BrokerConfig) -> Option<String> {

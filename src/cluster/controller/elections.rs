@@ -45,7 +45,7 @@ use super::rack_settings::RackSettings;
 use super::records::MetadataRecord;
 use crate::stalls::Standing;
 use coreline_config::racks::{MIN_RACKS, MIN_RACKS_CAP};
-use coreline_config::{BrokerConfig, DynamicValues};
+use coreline_config::{BrokerConfig, keys};
 use coreline_formats::ids::{BrokerId, LeaderEpoch};
 use coreline_formats::protocol::topic_name::STATE_TOPIC;
 
@@ -78,9 +78,9 @@ impl ElectionSettings {
     /// Returns the settings in a node's file.
     pub fn of_node(config: &BrokerConfig) -> Self {
         Self {
-            min_in_sync: usize::try_from(config.integer(MIN_IN_SYNC)).unwrap_or(1),
+            min_in_sync: usize::try_from(config.get(keys::MIN_INSYNC_REPLICAS)).unwrap_or(1),
             min_follows_factor: config.explicit(MIN_IN_SYNC).is_none(),
-            unclean: config.flag(DynamicValues::default(), UNCLEAN),
+            unclean: config.get(keys::UNCLEAN_LEADER_ELECTION_ENABLE),
             racks: RackSettings::of_node(config),
         }
     }

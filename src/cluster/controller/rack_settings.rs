@@ -2,7 +2,7 @@
 
 use super::image::{ClusterImage, PartitionImage};
 use coreline_config::racks::{KEEP_RACKS, MIN_RACKS, MIN_RACKS_CAP};
-use coreline_config::{BrokerConfig, DynamicValues};
+use coreline_config::{BrokerConfig, keys};
 use coreline_formats::ids::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,8 +36,8 @@ fn count_racks<'a>(ids: impl Iterator<Item = BrokerId>, rack_of: impl Fn(BrokerI
 impl RackSettings {
     /// Returns the settings in a node's file.
     pub fn of_node(config: &BrokerConfig) -> Self {
-        let min = usize::try_from(config.integer(MIN_RACKS)).unwrap_or(1);
-        Self { min, cap: None, keeps: config.flag(DynamicValues::default(), KEEP_RACKS) }
+        let min = usize::try_from(config.get(keys::MIN_INSYNC_RACKS)).unwrap_or(1);
+        Self { min, cap: None, keeps: config.get(keys::STALL_KEEP_RACKS) }
     }
 
     /// Returns the settings of a topic that has these of its `own`: they come first, then those of the whole cluster, then

@@ -34,7 +34,7 @@ mod thresholds;
 pub mod verdicts;
 pub mod write_times;
 
-pub use thresholds::{THRESHOLD_KEY, Thresholds};
+pub use thresholds::Thresholds;
 
 use std::time::Duration;
 

@@ -2,15 +2,12 @@
 
 use std::time::Duration;
 
-/// The setting from which all [`Thresholds`] follow.
-pub const THRESHOLD_KEY: &str = "coreline.stall.threshold.ms";
-
 /// The durations at which a delay counts as a stall. The examples are for the default of 250 ms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Thresholds(Duration);
 
 impl Thresholds {
-    /// Creates the thresholds for a value of [`THRESHOLD_KEY`].
+    /// Creates the thresholds for a value of `coreline.stall.threshold.ms`.
     pub const fn from_millis(threshold_ms: i64) -> Self {
         Self(Duration::from_millis(threshold_ms.unsigned_abs()))
     }

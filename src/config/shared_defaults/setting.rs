@@ -1,8 +1,6 @@
 //! One setting of the cluster: its keys, the one text of all that mean the same, and which of two values is safer.
 
-use crate::key_definition::{Definition, Kind};
-use crate::key_scope::KeyScope;
-use crate::startup_warnings::has_no_effect_in_file;
+use crate::key_definition::{Definition, KeyScope, Kind, Safer};
 use crate::value::{Value, items, parse_value};
 use crate::{BROKER_KEYS, TOPIC_KEYS, broker_key};
 use std::collections::BTreeSet;
@@ -11,54 +9,11 @@ use std::sync::LazyLock;
 /// What stands for any value of a setting that [is private](Setting::is_private).
 pub(super) const SET: &str = "set";
 
-/// Which of two values puts fewer records at risk.
-#[derive(Clone, Copy, Debug)]
-enum Safer {
-    /// A negative number means no limit.
-    Higher,
-    Lower,
-    Word(&'static str),
-    /// A list that has only items of the other one.
-    Subset,
-}
-
-/// The settings that decide which records are deleted, and how durable records are.
-const SAFER: [(&str, Safer); 17] = [
-    ("log.retention.ms", Safer::Higher),
-    ("log.retention.bytes", Safer::Higher),
-    ("log.cleanup.policy", Safer::Subset),
-    ("log.cleaner.min.compaction.lag.ms", Safer::Higher),
-    ("log.cleaner.delete.retention.ms", Safer::Higher),
-    ("offsets.retention.minutes", Safer::Higher),
-    ("min.insync.replicas", Safer::Higher),
-    (crate::racks::MIN_RACKS, Safer::Higher),
-    ("unclean.leader.election.enable", Safer::Word("false")),
-    ("coreline.durability", Safer::Word("durable")),
-    ("log.flush.interval.messages", Safer::Lower),
-    ("log.flush.interval.ms", Safer::Lower),
-    ("default.replication.factor", Safer::Higher),
-    ("offsets.topic.replication.factor", Safer::Higher),
-    ("transaction.state.log.replication.factor", Safer::Higher),
-    ("transaction.state.log.min.isr", Safer::Higher),
-    (crate::audit::ENABLE, Safer::Word("true")),
-];
-
-/// The lists whose order does not matter, each with its separator.
-const SETS: [(&str, &str); 5] = [
-    ("ssl.enabled.protocols", ","),
-    ("log.cleanup.policy", ","),
-    ("sasl.enabled.mechanisms", ","),
-    ("sasl.oauthbearer.expected.audience", ","),
-    ("super.users", ";"),
-];
-/// The texts that are read in any case.
-const WORDS: [&str; 2] = ["allow.everyone.if.no.acl.found", "ssl.client.auth"];
-
 /// All settings of the cluster that a file can have.
 pub(super) static SETTINGS: LazyLock<Vec<Setting>> = LazyLock::new(|| {
     let is_other_unit = |name| TOPIC_KEYS.iter().flat_map(|topic| topic.synonyms.iter().skip(1)).any(|it| it.0 == name);
-    let of_cluster = BROKER_KEYS.iter().filter(|key| KeyScope::of(key.name).is_some_and(|it| it != KeyScope::Node));
-    of_cluster.filter(|key| !is_other_unit(key.name) && !has_no_effect_in_file(key.name)).map(Setting::new).collect()
+    let of_cluster = BROKER_KEYS.iter().filter(|key| key.scope != KeyScope::Node);
+    of_cluster.filter(|key| !is_other_unit(key.name) && key.counts_in_file).map(Setting::new).collect()
 });
 
 #[derive(Debug)]
@@ -69,15 +24,13 @@ pub(super) struct Setting {
     pub(super) keys: Vec<(&'static str, i64)>,
     /// Canonical; empty if there is none.
     pub(super) default: String,
-    safer: Option<Safer>,
 }
 
 impl Setting {
     fn new(key: &'static Definition) -> Self {
         let topic = TOPIC_KEYS.iter().find(|topic| topic.synonyms.first().is_some_and(|(name, _)| *name == key.name));
         let keys = topic.map_or_else(|| vec![(key.name, 1)], |topic| topic.synonyms.to_vec());
-        let safer = SAFER.into_iter().find(|(name, _)| *name == key.name).map(|(_, safer)| safer);
-        let setting = Self { key, keys, default: String::new(), safer };
+        let setting = Self { key, keys, default: String::new() };
         let default = topic.map_or(key.default, |topic| topic.key.default);
         let default = default.map(|text| setting.canonical(key.name, text).expect("a default is valid"));
         Self { default: default.unwrap_or_default(), ..setting }
@@ -90,7 +43,7 @@ impl Setting {
 
     /// Returns true if one of two values is the safer one.
     pub(super) const fn protects_records(&self) -> bool {
-        self.safer.is_some()
+        self.key.safer.is_some()
     }
 
     /// Returns true if a value counts that a broker takes over after it has read its file.
@@ -112,7 +65,7 @@ impl Setting {
             return Ok(if text.is_empty() { "" } else { SET }.to_owned());
         }
         let value = parse_value(name, key.kind, key.rule, text).map_err(|error| error.to_string())?;
-        if let Some((_, separator)) = SETS.into_iter().find(|(key, _)| *key == name) {
+        if let Some(separator) = key.set_separator {
             let set: BTreeSet<&str> = text.split(separator).map(str::trim).filter(|item| !item.is_empty()).collect();
             return Ok(Vec::from_iter(set).join(separator));
         }
@@ -122,7 +75,7 @@ impl Setting {
             Value::Boolean(flag) => flag.to_string(),
             Value::Double(number) => number.to_string(),
             Value::List(items) => items.join(","),
-            Value::Text(_) if WORDS.contains(&name) => text.to_ascii_lowercase(),
+            Value::Text(_) if key.ignores_case => text.to_ascii_lowercase(),
             Value::Text(_) => text.to_owned(),
         })
     }
@@ -130,7 +83,7 @@ impl Setting {
     /// Returns a number that grows with the safety of a canonical value.
     pub(super) fn safety(&self, value: &str) -> i64 {
         let number = || value.parse::<i64>().expect("a canonical number");
-        match self.safer {
+        match self.key.safer {
             None => 0,
             Some(Safer::Higher) if number() < 0 => i64::MAX,
             Some(Safer::Higher) => number(),
@@ -141,7 +94,7 @@ impl Setting {
     }
 
     pub(super) fn is_as_safe(&self, value: &str, other: &str) -> bool {
-        match self.safer {
+        match self.key.safer {
             Some(Safer::Subset) => items(value).all(|item| items(other).any(|theirs| theirs == item)),
             _ => self.safety(value) >= self.safety(other),
         }
@@ -153,8 +106,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_tables_name_settings_of_the_cluster_by_their_first_key() {
-        for name in SAFER.map(|(name, _)| name).into_iter().chain(SETS.map(|(name, _)| name)).chain(WORDS) {
+    fn only_the_first_key_of_a_setting_of_the_cluster_says_how_to_compare() {
+        let compared =
+            BROKER_KEYS.iter().filter(|key| key.safer.is_some() || key.set_separator.is_some() || key.ignores_case);
+        for name in compared.map(|key| key.name) {
             let setting = Setting::of(name).expect(name);
             assert!(setting.key.name == name && setting.is_as_safe(&setting.default, &setting.default), "{name}");
         }

@@ -8,7 +8,7 @@ use coreline_cluster::controller::elections::led_in_maintenance;
 use coreline_cluster::controller::preferred_leader_return::LeaderReturn;
 use coreline_cluster::controller::raft_node::RaftNode;
 use coreline_cluster::settings::dynamic_values;
-use coreline_config::DynamicValues;
+use coreline_config::keys;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -21,8 +21,8 @@ impl Brokers {
     /// While this node is the active controller, looks regularly for partitions that should have another leader.
     pub(crate) async fn return_leaders(&self) {
         let (config, replica) = (&self.node.config, Rc::clone(self.node.replica()));
-        let interval = Duration::from_secs(config.integer("leader.imbalance.check.interval.seconds").unsigned_abs());
-        let interval = config.flag(DynamicValues::default(), "auto.leader.rebalance.enable").then_some(interval);
+        let interval = Duration::from_secs(config.get(keys::LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS).unsigned_abs());
+        let interval = config.get(keys::AUTO_LEADER_REBALANCE_ENABLE).then_some(interval);
         loop {
             replica.until(RaftNode::may_decide).await;
             let (mut returns, mut elected) = (LeaderReturn::new(interval, self.node.now()), 0);

@@ -4,12 +4,13 @@ use super::Committer;
 use coreline_cluster::controller::Command;
 use coreline_cluster::controller::commands::SecurityCommand;
 use coreline_cluster::controller::raft_node::RaftNode;
+use coreline_config::keys;
 use std::time::Duration;
 
 impl Committer {
     /// Removes delegation tokens that have ended, while this node leads. Nobody can use them any more.
     pub(crate) async fn remove_ended_tokens(&self) {
-        let interval = self.node.config.integer("delegation.token.expiry.check.interval.ms").unsigned_abs();
+        let interval = self.node.config.get(keys::DELEGATION_TOKEN_EXPIRY_CHECK_INTERVAL_MS).unsigned_abs();
         loop {
             self.node.runtime.sleep(Duration::from_millis(interval)).await;
             let now_ms = self.node.runtime.wall_ms();

@@ -2,6 +2,7 @@
 
 use super::OwnBroker;
 use coreline_cluster::controller::{Command, Outcome};
+use coreline_config::keys;
 use coreline_node::fatal::ExitReason;
 use futures_util::future::{Either, select};
 use std::pin::pin;
@@ -19,7 +20,7 @@ impl OwnBroker {
         if self.node.config.quorum.is_alone() {
             return;
         }
-        let interval = Duration::from_millis(self.node.config.integer("broker.heartbeat.interval.ms").unsigned_abs());
+        let interval = Duration::from_millis(self.node.config.get(keys::BROKER_HEARTBEAT_INTERVAL_MS).unsigned_abs());
         let Some(epoch) = self.node.epoch() else { return };
         // The first heartbeat can make this broker a leader even if no response ever arrives.
         self.lease_start.set(Some(self.node.runtime.now()));

@@ -15,6 +15,7 @@ use coreline_cluster::controller::default_replicas::replication_factor;
 use coreline_cluster::controller::mirrors::{Extras, Link};
 use coreline_cluster::controller::{Command, Outcome};
 use coreline_cluster::settings::cluster_values;
+use coreline_config::keys;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::log::batch::{self, BatchError};
 use coreline_formats::log::schema_ids::is_registry_topic;
@@ -113,7 +114,7 @@ impl Mirrors {
         topics: &[SourceTopic],
     ) -> Result<Vec<String>, String> {
         let (image, mut refused) = (self.shard.image(), Vec::new());
-        let default = self.shard.config.effective_integer(cluster_values(&image), "default.replication.factor");
+        let default = self.shard.config.effective(cluster_values(&image), keys::DEFAULT_REPLICATION_FACTOR);
         let default = i16::try_from(default).ok().filter(|it| *it > 0).unwrap_or_else(|| replication_factor(&image));
         // Only a mirror may create the topics of the registry.
         let new =

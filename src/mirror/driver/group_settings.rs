@@ -10,8 +10,9 @@ use coreline_cluster::controller::commands::{ConfigChange, ResourceRef};
 use coreline_cluster::controller::mirrors::Link;
 use coreline_cluster::controller::{Command, Outcome};
 use coreline_cluster::settings::dynamic_values;
+use coreline_config::keys::{self, ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX};
 use coreline_config::resource_type::GROUP;
-use coreline_config::share_keys::{DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_ENABLE, DEAD_LETTER_PREFIX, DEAD_LETTER_TOPIC};
+use coreline_config::share_keys::{DEAD_LETTER_ENABLE, DEAD_LETTER_TOPIC};
 use coreline_config::{AlterOperation, Scope, alter, validate_group};
 use coreline_formats::protocol::codec::text;
 use kafka_protocol::messages::DescribeConfigsRequest;
@@ -87,13 +88,23 @@ impl Mirrors {
             return Ok(Some(error.to_string()));
         }
         let Some(name) = own.get(DEAD_LETTER_TOPIC).filter(|name| !name.is_empty()) else { return Ok(None) };
-        let (prefix, is_true) = (config.text(DEAD_LETTER_PREFIX), |it: &String| it.trim().eq_ignore_ascii_case("true"));
+        let (prefix, is_true) = (config.get(ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX), |it: &String| {
+            it.trim().eq_ignore_ascii_case("true")
+        });
         let create = format!("and does not exist here: create it with {DEAD_LETTER_ENABLE}=true");
         let why = match image.topic(name) {
-            _ if !name.starts_with(&prefix) => Some(format!("must begin with \"{prefix}\", see {DEAD_LETTER_PREFIX}")),
+            _ if !name.starts_with(&prefix) => {
+                Some(format!("must begin with \"{prefix}\", see {ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX}"))
+            }
             Some(topic) if topic.configs.get(DEAD_LETTER_ENABLE).is_some_and(is_true) => None,
             Some(_) => Some(format!("must have {DEAD_LETTER_ENABLE}=true")),
-            None if config.flag(dynamic_values(&image, self.shard.node_id()), DEAD_LETTER_AUTO_CREATE) => None,
+            None if config.effective(
+                dynamic_values(&image, self.shard.node_id()),
+                keys::ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE,
+            ) =>
+            {
+                None
+            }
             None if States::new(&image, link)?.of(&Item::Topic(name.clone()), Finding::Nothing) == State::Excluded => {
                 Some(format!("is in no mirror, {create}"))
             }

@@ -12,11 +12,12 @@ use crate::reversal::reversed_at_source;
 use crate::shared_schemas::{two_registries, unusable_logs};
 use crate::source_response_parsing::Cluster;
 use crate::states::{Finding, Inventory, Item, State, States};
-use crate::topic_selection::{LOCAL_RETENTION, Selection, Surveyor, complete, set_local_retention};
+use crate::topic_selection::{Selection, Surveyor, complete, set_local_retention};
 use coreline_cluster::controller::commands::{MirrorCommand, SourceTopic};
 use coreline_cluster::controller::mirrors::{Link, LinkState, TopicState};
 use coreline_cluster::settings::cluster_values;
 use coreline_cluster::singleton_tasks::runner;
+use coreline_config::{Key, keys};
 use coreline_formats::log::local_schema_logs::is_local_log;
 use coreline_formats::log::schema_ids::{TOPIC, is_registry_topic};
 use coreline_jobs::{Job, Kind};
@@ -232,10 +233,10 @@ impl Mirrors {
         topics: &[SourceTopic],
         left: &mut Leftovers,
     ) -> Result<BTreeMap<String, Vec<String>>, String> {
-        let has_default = |(key, _): &(&str, &str)| {
-            self.shard.config.effective_integer(cluster_values(&self.shard.image()), &format!("log.{key}")) >= 0
-        };
-        let (frees_disks, mut unsupported) = (link.tiers && !LOCAL_RETENTION.iter().any(has_default), BTreeMap::new());
+        let has_default = |key: Key<i64>| self.shard.config.effective(cluster_values(&self.shard.image()), key) >= 0;
+        let local_retention = [keys::LOG_LOCAL_RETENTION_MS, keys::LOG_LOCAL_RETENTION_BYTES];
+        let frees_disks = link.tiers && !local_retention.into_iter().any(has_default);
+        let mut unsupported = BTreeMap::new();
         for some in topics.chunks(TOPICS_AT_ONCE) {
             let mut settings =
                 source.settings(&some.iter().map(|topic| topic.name.as_str()).collect::<Vec<_>>()).await?;

@@ -5,7 +5,7 @@ use crate::Shard;
 use coreline_cluster::controller::replica_placement::candidates;
 use coreline_cluster::controller::{Command, CommandError, NewTopic, Outcome, RackSettings};
 use coreline_cluster::settings::cluster_values;
-use coreline_config::{self as config, BrokerConfig, DynamicValues};
+use coreline_config::{self as config, BrokerConfig, DynamicValues, Key};
 use coreline_formats::error_code::ErrorCode;
 use coreline_io::{Runtime, TaskGroup};
 use coreline_jobs::Kind;
@@ -24,15 +24,15 @@ pub struct InternalTopic {
     /// The topic's name.
     pub name: &'static str,
     /// The broker setting for the number of partitions.
-    pub partitions_key: &'static str,
+    pub partitions_key: Key<i64>,
     /// The broker setting for the replication factor.
-    pub replication_key: &'static str,
+    pub replication_key: Key<i64>,
     /// The broker setting for the segment size.
-    pub segment_bytes_key: &'static str,
+    pub segment_bytes_key: Key<i64>,
     /// The topic's `compression.type`.
     pub compression: &'static str,
     /// The broker setting for `min.insync.replicas`; `None` if the topic takes the default of all topics.
-    pub min_in_sync_key: Option<&'static str>,
+    pub min_in_sync_key: Option<Key<i64>>,
 }
 
 impl InternalTopic {
@@ -42,23 +42,23 @@ impl InternalTopic {
     /// others when there are more. Kafka refuses to create the topic in that case, and no group or transaction works
     /// until the setting or the cluster is changed.
     pub fn new_topic(&self, config: &BrokerConfig, dynamic: DynamicValues<'_>, brokers: usize) -> NewTopic {
-        let wanted = config.effective_integer(dynamic, self.replication_key);
+        let wanted = config.effective(dynamic, self.replication_key);
         let replicas = wanted.min(i64::try_from(brokers.max(1)).unwrap_or(i64::MAX));
         let settings = [
             ("cleanup.policy", "compact".to_owned()),
             ("compression.type", self.compression.to_owned()),
-            ("segment.bytes", config.integer(self.segment_bytes_key).to_string()),
+            ("segment.bytes", config.get(self.segment_bytes_key).to_string()),
         ];
         // Kafka sets them all. Leave out settings that this version does not support.
         let supported = |(key, value): &(&str, String)| {
             config::validate_topic(&BTreeMap::from([((*key).to_owned(), value.clone())])).is_ok()
         };
         let min_in_sync =
-            self.min_in_sync_key.map(|key| ("min.insync.replicas", config.effective_integer(dynamic, key).to_string()));
+            self.min_in_sync_key.map(|key| ("min.insync.replicas", config.effective(dynamic, key).to_string()));
         let known = settings.into_iter().chain(min_in_sync).filter(supported);
         NewTopic {
             name: self.name.to_owned(),
-            partitions: config.integer(self.partitions_key) as i32,
+            partitions: config.get(self.partitions_key) as i32,
             replication_factor: i16::try_from(replicas).unwrap_or(i16::MAX),
             assignments: Vec::new(),
             configs: known.map(|(key, value)| (key.to_owned(), value)).collect::<BTreeMap<_, _>>(),

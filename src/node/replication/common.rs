@@ -2,6 +2,7 @@
 
 use crate::Shard;
 use coreline_cluster::controller::{PartitionImage, TopicImage};
+use coreline_config::{Key, keys};
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_io::TaskGroup;
 use futures_util::future::{LocalBoxFuture, select};
@@ -52,11 +53,11 @@ pub(super) struct FetchSettings {
 
 impl FetchSettings {
     pub(super) fn of(shard: &Shard) -> Self {
-        let setting = |key: &str| i32::try_from(shard.config.integer(key)).unwrap_or(i32::MAX);
+        let setting = |key: Key<i64>| i32::try_from(shard.config.get(key)).unwrap_or(i32::MAX);
         Self {
-            wait_ms: setting("replica.fetch.wait.max.ms").min(setting("broker.session.timeout.ms") / 4).max(1),
-            partition_bytes: setting("replica.fetch.max.bytes"),
-            response_bytes: setting("replica.fetch.response.max.bytes"),
+            wait_ms: setting(keys::REPLICA_FETCH_WAIT_MAX_MS).min(setting(keys::BROKER_SESSION_TIMEOUT_MS) / 4).max(1),
+            partition_bytes: setting(keys::REPLICA_FETCH_MAX_BYTES),
+            response_bytes: setting(keys::REPLICA_FETCH_RESPONSE_MAX_BYTES),
         }
     }
 }

@@ -15,6 +15,7 @@ use coreline_cluster::controller::{Command, CommandError, InSyncRule, Outcome, P
 use coreline_cluster::replication::leading::{IsrRules, Leading};
 use coreline_cluster::replication::session::Position;
 use coreline_cluster::stalls::{Standing, Thresholds};
+use coreline_config::keys;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::id_map::IdMap;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
@@ -80,7 +81,7 @@ impl Leader {
         thresholds: Thresholds,
         fetch_wait: Duration,
     ) -> Rc<Self> {
-        let session = Duration::from_millis(shard.config.integer("broker.session.timeout.ms").unsigned_abs());
+        let session = Duration::from_millis(shard.config.get(keys::BROKER_SESSION_TIMEOUT_MS).unsigned_abs());
         Rc::new(Self {
             shard: Rc::clone(shard),
             sessions: Rc::clone(sessions),
@@ -331,7 +332,7 @@ impl Leader {
     /// Asks the controller for other in-sync replicas whenever a follower is late, or has caught up, and whenever this
     /// broker has no room for the records of other leaders.
     pub(super) async fn keep_isr(self: Rc<Self>) {
-        let lag_max = Duration::from_millis(self.shard.config.integer("replica.lag.time.max.ms").unsigned_abs());
+        let lag_max = Duration::from_millis(self.shard.config.get(keys::REPLICA_LAG_TIME_MAX_MS).unsigned_abs());
         let pause = LOOK.min(lag_max / 2);
         let mut next_look = self.now() + pause;
         loop {

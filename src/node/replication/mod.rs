@@ -48,9 +48,10 @@ use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_cluster::replication::leading::lag_metrics::Lags;
 use coreline_cluster::settings::in_sync_settings;
+use coreline_cluster::stalls::Thresholds;
 use coreline_cluster::stalls::missed_checks::MissedChecks;
 use coreline_cluster::stalls::self_check::CoreSample;
-use coreline_cluster::stalls::{THRESHOLD_KEY, Thresholds};
+use coreline_config::keys;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::protocol::replica_fetch::ReplicaFetchRequest;
 use coreline_io::Monotonic;
@@ -101,7 +102,7 @@ impl std::fmt::Debug for Replication {
 impl Replication {
     /// Starts the replication of a shard. Call this once per shard: it subscribes to events of the store.
     pub(crate) fn start(shard: &Rc<Shard>) -> Rc<Self> {
-        let thresholds = Thresholds::from_millis(shard.config.integer(THRESHOLD_KEY));
+        let thresholds = Thresholds::from_millis(shard.config.get(keys::STALL_THRESHOLD_MS));
         let fetch_wait = Duration::from_millis(FetchSettings::of(shard).wait_ms.unsigned_abs().into());
         // A part gets handles only to parts that exist already, so calls between them cannot form a cycle.
         let throttles = Rc::default();

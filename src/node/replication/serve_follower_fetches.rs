@@ -10,7 +10,7 @@ use bytes::Bytes;
 use coreline_cluster::replication::response_size;
 use coreline_cluster::replication::session::{Position, SentOffsets};
 use coreline_cluster::settings::dynamic_values;
-use coreline_config::tiering::SKIP_UPLOADED;
+use coreline_config::keys;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::replica_fetch::{
@@ -258,7 +258,9 @@ impl Server {
         let shard = &self.shard;
         let uploaded = shard.store.log(id).known_manifest()?.end;
         let own = shard.store.log(id).local_end_offsets()?;
-        let skips = shard.config.flag(dynamic_values(&shard.image(), shard.node_id()), SKIP_UPLOADED);
+        let skips = shard
+            .config
+            .effective(dynamic_values(&shard.image(), shard.node_id()), keys::FOLLOWER_FETCH_LAST_TIERED_OFFSET_ENABLE);
         (skips && own.log_start.0 < uploaded && uploaded <= own.high_watermark.0).then_some(uploaded)
     }
 

@@ -18,7 +18,8 @@ use crate::snapshot::Unfinished;
 use bytes::Bytes;
 use coreline_cluster::controller::{ClusterImage, Command, NewTopic, Outcome, TopicImage};
 use coreline_cluster::settings::{dynamic_values, topic_config};
-use coreline_config::share_keys::{DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_ENABLE, DEAD_LETTER_PREFIX};
+use coreline_config::keys::{self, ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX};
+use coreline_config::share_keys::DEAD_LETTER_ENABLE;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::Offset;
 use coreline_formats::protocol::share::call::{APPEND, ShareCallRequest};
@@ -216,13 +217,18 @@ impl Shares {
     async fn dead_letter_topic(&self, name: &str) -> Result<Arc<TopicImage>, CommandError> {
         let (config, refuse) =
             (&self.shard.config, |message| Err(CommandError::new(ErrorCode::InvalidTopicException, message)));
-        let prefix = config.text(DEAD_LETTER_PREFIX);
+        let prefix = config.get(ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX);
         if !name.starts_with(&prefix) {
-            return refuse(format!("the name of topic {name} must begin with \"{prefix}\" ({DEAD_LETTER_PREFIX})"));
+            return refuse(format!(
+                "the name of topic {name} must begin with \"{prefix}\" ({ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX})"
+            ));
         }
         let is_due = |image: &ClusterImage| {
             image.topic(name).is_none()
-                && config.flag(dynamic_values(image, self.shard.node_id()), DEAD_LETTER_AUTO_CREATE)
+                && config.effective(
+                    dynamic_values(image, self.shard.node_id()),
+                    keys::ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE,
+                )
         };
         if self.shard.controller.look(is_due) {
             let configs = [(DEAD_LETTER_ENABLE.to_owned(), "true".to_owned())].into();

@@ -2,6 +2,7 @@
 
 use super::messages::{ShareMessage, ShareReply, ShareTask};
 use super::{COUNTING_SHARD, Shares};
+use coreline_config::keys;
 use coreline_node::net::share_session::SessionKey;
 use coreline_shards::ShardId;
 use std::rc::Rc;
@@ -20,7 +21,7 @@ impl Shares {
         let (mut sessions, member) = (self.sessions.borrow_mut(), (group, member));
         // A member's new session takes the place of its old one, whose connection may not have been closed yet.
         if !sessions.get(&member).is_some_and(|ids| ids.contains_key(&core)) {
-            if self.session_count.get() as i64 >= self.shard.config.integer("group.share.max.share.sessions") {
+            if self.session_count.get() as i64 >= self.shard.config.get(keys::GROUP_SHARE_MAX_SHARE_SESSIONS) {
                 return false;
             }
             self.session_count.set(self.session_count.get() + 1);

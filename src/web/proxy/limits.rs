@@ -1,6 +1,7 @@
 //! The limits of the proxy. A request that exceeds one fails at once with status 429, instead of waiting in a queue.
 
 use coreline_config::BrokerConfig;
+use coreline_config::keys::{self, HTTP_PROXY_USER_SHARE_PERCENT};
 use coreline_monitoring::metrics::{Family, Page};
 use coreline_rest_messages::{ApiError, code};
 use std::cell::RefCell;
@@ -10,7 +11,6 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-const SHARE_KEY: &str = "coreline.http.proxy.user.share.percent";
 /// The threads that convert records at a time.
 pub(crate) const WORKERS_MAX: usize = 2;
 /// Requests in progress, and event or produce streams. Together they leave connections for the console and health checks.
@@ -139,7 +139,7 @@ impl Budget {
         let message = match scope {
             Scope::Node => format!("the REST proxy has reached its limit of {total} {what}: retry later"),
             Scope::User => format!(
-                "the user has reached its share ({SHARE_KEY}) of {} of the {total} {what}: retry later",
+                "the user has reached its share ({HTTP_PROXY_USER_SHARE_PERCENT}) of {} of the {total} {what}: retry later",
                 self.share(&usage).1
             ),
         };
@@ -240,9 +240,9 @@ pub(super) struct Limits {
 
 impl Limits {
     pub(super) fn new(config: &BrokerConfig) -> Self {
-        let bytes = usize::try_from(config.integer("coreline.http.proxy.buffer.bytes")).unwrap_or(usize::MAX / 2);
+        let bytes = usize::try_from(config.get(keys::HTTP_PROXY_BUFFER_BYTES)).unwrap_or(usize::MAX / 2);
         let [consumers, percent] =
-            ["coreline.http.proxy.consumers.max", SHARE_KEY].map(|key| config.integer(key) as usize);
+            [keys::HTTP_PROXY_CONSUMERS_MAX, HTTP_PROXY_USER_SHARE_PERCENT].map(|key| config.get(key) as usize);
         let budget = |name, total, what| Budget::new(name, total, percent, what);
         let limits = Self {
             requests: budget("requests", REQUESTS_MAX, "requests in progress"),

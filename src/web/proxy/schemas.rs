@@ -4,6 +4,7 @@ use super::caller::Caller;
 use super::limits::Reserved;
 use super::schema_source::{Schema, Source};
 use bytes::Bytes;
+use coreline_config::keys;
 use coreline_registry::Counted;
 use coreline_registry::formats::Parsed;
 use coreline_registry::wire::{self, Identifier};
@@ -52,7 +53,7 @@ pub(super) async fn encode(
             encoders[side].insert(Arc::clone(choice), source.chosen(choice, subject).await);
         }
     }
-    let encode: Encode = match caller.shared.app.config.text("coreline.http.proxy.avro.decimal.strings").as_str() {
+    let encode: Encode = match caller.shared.app.config.get(keys::HTTP_PROXY_AVRO_DECIMAL_STRINGS).as_str() {
         "bytes" => Parsed::encode_strings_as_bytes,
         _ => Parsed::encode,
     };

@@ -6,8 +6,8 @@ use coreline_cluster::controller::commands::ResourceRef;
 use coreline_cluster::controller::default_replicas::{describe_for_broker, describe_for_topic};
 use coreline_cluster::settings::dynamic_values;
 use coreline_config::{
-    CORDONED_KEY, ConfigError, Described, ONLY_FOR_ALL_BROKERS, Source, backup, client_metrics, describe_broker,
-    describe_group, describe_topic, tiering, validate_effective, validate_group,
+    CORDONED_KEY, ConfigError, Described, Source, backup, client_metrics, describe_broker, describe_group,
+    describe_topic, is_only_for_all_brokers, tiering, validate_effective, validate_group,
 };
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::BrokerId;
@@ -196,7 +196,7 @@ fn check_cluster_settings(
     values: &[(String, Option<String>)],
 ) -> Result<(), CommandError> {
     let set = values.iter().filter_map(|(key, value)| Some((key.as_str(), value.as_ref()?)));
-    for (key, value) in set.filter(|(key, _)| ONLY_FOR_ALL_BROKERS.contains(key)) {
+    for (key, value) in set.filter(|(key, _)| is_only_for_all_brokers(key)) {
         if *resource != ResourceRef::Broker(None) {
             return refuse(ErrorCode::InvalidRequest, format!("{key} can be set only for all brokers."));
         }

@@ -10,7 +10,7 @@ use crate::controller::records::{ConfigResource, MetadataRecord};
 use crate::controller::topic_cores::{self, MAX_CORES, SPREADING};
 use coreline_config::client_metrics::{SUBSCRIPTIONS, SUBSCRIPTIONS_MAX};
 use coreline_config::racks::{MIN_RACKS, MIN_RACKS_CAP};
-use coreline_config::{AlterOperation, ONLY_FOR_ALL_BROKERS, alter, deletion, dynamic_stores, policy, tiering};
+use coreline_config::{AlterOperation, alter, deletion, dynamic_stores, is_only_for_all_brokers, policy, tiering};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::internal_topics::InternalKind;
 use std::collections::BTreeMap;
@@ -77,7 +77,7 @@ pub(super) fn alter_resource(image: &ClusterImage, change: &ConfigChange) -> Res
     let (resource, _) = found?;
     let is_guard = |key: &str| {
         deletion::GUARDS.contains(&key)
-            || ONLY_FOR_ALL_BROKERS.contains(&key)
+            || is_only_for_all_brokers(key)
             || policy::is_key(key)
             || coreline_security::roles::SETTINGS.contains(&key)
             || [coreline_config::backup::RESTORING_FROM, MIN_RACKS, MIN_RACKS_CAP, SPREADING].contains(&key)

@@ -8,7 +8,7 @@ use super::{CommandError, ConfigChange, Context, Evaluated, NewTopic, Outcome};
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::records::{ConfigResource, MetadataRecord};
 use crate::controller::replica_placement::candidates;
-use coreline_config::{BrokerConfig, audit};
+use coreline_config::{BrokerConfig, Key, keys};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::topic_name::AUDIT_TOPIC;
@@ -20,8 +20,8 @@ const SETTINGS: [(&str, &str); 6] = [
     ("cleanup.policy", "delete"),
     ("max.message.bytes", "1048588"),
     ("message.timestamp.type", "LogAppendTime"),
-    ("retention.bytes", audit::DEFAULT_RETENTION_BYTES),
-    ("retention.ms", audit::DEFAULT_RETENTION_MS),
+    ("retention.bytes", keys::AUDIT_RETENTION_BYTES.definition.default.expect("it has a default")),
+    ("retention.ms", keys::AUDIT_RETENTION_MS.definition.default.expect("it has a default")),
     ("unclean.leader.election.enable", "false"),
 ];
 
@@ -37,11 +37,11 @@ pub struct AuditLogSettings {
 impl AuditLogSettings {
     /// Reads the settings of a node.
     pub fn of_node(config: &BrokerConfig) -> Self {
-        let explicit = |key: &str| config.explicit(key).map(|_| config.integer(key));
+        let explicit = |key: Key<i64>| config.explicit(key.name).map(|_| config.get(key));
         Self {
-            replication_factor: i16::try_from(config.integer(audit::REPLICATION_FACTOR)).unwrap_or(i16::MAX),
-            retention_ms: explicit(audit::RETENTION_MS),
-            retention_bytes: explicit(audit::RETENTION_BYTES),
+            replication_factor: i16::try_from(config.get(keys::AUDIT_REPLICATION_FACTOR)).unwrap_or(i16::MAX),
+            retention_ms: explicit(keys::AUDIT_RETENTION_MS),
+            retention_bytes: explicit(keys::AUDIT_RETENTION_BYTES),
         }
     }
 
@@ -99,7 +99,7 @@ fn new_id(_: &ClusterImage, context: &mut Context<'_>) -> TopicId {
 /// created.
 pub(super) fn check_name(name: &str) -> Result<(), CommandError> {
     if name.len() == AUDIT_TOPIC.len() && name.replace('.', "_") == AUDIT_TOPIC {
-        let message = format!("The name {name} is reserved for the audit log, which {} enables.", audit::ENABLE);
+        let message = format!("The name {name} is reserved for the audit log, which {} enables.", keys::AUDIT_ENABLE);
         return Err(CommandError::new(ErrorCode::InvalidRequest, message));
     }
     Ok(())
@@ -115,7 +115,7 @@ pub(super) fn check_settings(topic: &TopicImage, change: &ConfigChange) -> Resul
 pub(super) fn refusal() -> CommandError {
     let message = format!(
         "Only the cluster can change the audit log {AUDIT_TOPIC}. Set its retention with {} in the files of the nodes.",
-        audit::RETENTION_MS
+        keys::AUDIT_RETENTION_MS
     );
     CommandError::new(ErrorCode::PolicyViolation, message)
 }

@@ -13,30 +13,31 @@ use crate::controller::leader_racks::LeaderRacks;
 use crate::controller::records::MetadataRecord;
 use crate::controller::replica_placement::candidates;
 use crate::controller::replication_factor::ReplicaChooser;
-use coreline_config::{BrokerConfig, DynamicValues};
+use coreline_config::{BrokerConfig, DynamicValues, Key, keys};
 use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex};
 use coreline_formats::protocol::topic_name::{AUDIT_TOPIC, OFFSETS_TOPIC, STATE_TOPIC};
 
 /// The internal topics, and the settings for their replication factors.
-const FACTORS: [(&str, &str); 2] =
-    [(OFFSETS_TOPIC, "offsets.topic.replication.factor"), (STATE_TOPIC, "transaction.state.log.replication.factor")];
+const FACTORS: [(&str, Key<i64>); 2] = [
+    (OFFSETS_TOPIC, keys::OFFSETS_TOPIC_REPLICATION_FACTOR),
+    (STATE_TOPIC, keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR),
+];
 
 /// The largest number of partitions that get replicas at the same time.
 const AT_ONCE: usize = 10;
 
 /// Returns the setting up to which a topic gets more replicas.
 pub(super) fn factor_key(topic: &str) -> Option<&'static str> {
-    let audit = (AUDIT_TOPIC, coreline_config::audit::REPLICATION_FACTOR);
-    FACTORS.into_iter().chain([audit]).find(|(name, _)| *name == topic).map(|(_, key)| key)
+    let audit = (AUDIT_TOPIC, keys::AUDIT_REPLICATION_FACTOR);
+    FACTORS.into_iter().chain([audit]).find(|(name, _)| *name == topic).map(|(_, key)| key.name)
 }
 
 /// Returns the command that gives internal topics more replicas; `None` if they have what the settings ask for, or as
 /// many as there are brokers that serve. The active controller calls this regularly.
 pub fn more_internal_replicas(image: &ClusterImage, config: &BrokerConfig) -> Option<Command> {
     let stored = DynamicValues { broker: None, default: image.broker_configs.get(&None) };
-    let factor = |key| i16::try_from(config.effective_integer(stored, key)).unwrap_or(i16::MAX);
-    let audit =
-        image.audit_log().map(|topic| (topic.name.to_string(), factor(coreline_config::audit::REPLICATION_FACTOR)));
+    let factor = |key: Key<i64>| i16::try_from(config.effective(stored, key)).unwrap_or(i16::MAX);
+    let audit = image.audit_log().map(|topic| (topic.name.to_string(), factor(keys::AUDIT_REPLICATION_FACTOR)));
     let factors: Vec<_> =
         FACTORS.map(|(topic, key)| (topic.to_owned(), factor(key))).into_iter().chain(audit).collect();
     let is_due = !add(image, &factors).is_empty();

@@ -16,7 +16,7 @@ use super::kind::{Detached, EffectsOf, Kind, Replayed, name_if_costly};
 use crate::Shard;
 use crate::cores::messages::{Event as MeshEvent, GroupMessage};
 use coreline_cluster::controller::ClusterImage;
-use coreline_config::BrokerConfig;
+use coreline_config::{BrokerConfig, keys};
 use coreline_coordinators::coordinator::{Client, InTransaction, Now, Token};
 use coreline_coordinators::groups::config::{GroupConfigs, GroupsConfig};
 use coreline_coordinators::groups::{Coordinator, Ended, Event, Rebalance, Request, Response};
@@ -102,7 +102,7 @@ impl Kind for GroupKind {
     const NAME: &'static str = "group";
 
     fn load_bytes(config: &BrokerConfig) -> usize {
-        usize::try_from(config.integer("offsets.load.buffer.size")).unwrap_or(usize::MAX)
+        usize::try_from(config.get(keys::OFFSETS_LOAD_BUFFER_SIZE)).unwrap_or(usize::MAX)
     }
 
     fn machine(&self, seed: u64, _leader_epoch: i32) -> Coordinator {

@@ -1,41 +1,41 @@
 //! The configuration in the form that the state machine of groups takes.
 
 use coreline_cluster::controller::ClusterImage;
-use coreline_config::{BrokerConfig, SessionSettings, StreamsSettings, resolve_group};
+use coreline_config::{BrokerConfig, Key, SessionSettings, StreamsSettings, keys, resolve_group};
 use coreline_coordinators::groups::config::{GroupConfigs, GroupsConfig, MigrationPolicy};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Returns the broker's settings for all groups.
 pub(super) fn groups_config(config: &BrokerConfig) -> GroupsConfig {
-    let int = |key: &str| config.integer(key) as i32;
+    let int = |key: Key<i64>| config.get(key) as i32;
     GroupsConfig {
-        initial_rebalance_delay_ms: int("group.initial.rebalance.delay.ms"),
-        min_session_timeout_ms: int("group.min.session.timeout.ms"),
-        max_session_timeout_ms: int("group.max.session.timeout.ms"),
-        max_size: int("group.max.size"),
-        offset_metadata_max_bytes: int("offset.metadata.max.bytes"),
-        offsets_retention_ms: config.integer("offsets.retention.minutes") * 60_000,
-        offsets_retention_check_interval_ms: config.integer("offsets.retention.check.interval.ms"),
-        consumer_session_timeout_ms: int("group.consumer.session.timeout.ms"),
-        consumer_heartbeat_interval_ms: int("group.consumer.heartbeat.interval.ms"),
-        consumer_max_size: int("group.consumer.max.size"),
+        initial_rebalance_delay_ms: int(keys::GROUP_INITIAL_REBALANCE_DELAY_MS),
+        min_session_timeout_ms: int(keys::GROUP_MIN_SESSION_TIMEOUT_MS),
+        max_session_timeout_ms: int(keys::GROUP_MAX_SESSION_TIMEOUT_MS),
+        max_size: int(keys::GROUP_MAX_SIZE),
+        offset_metadata_max_bytes: int(keys::OFFSET_METADATA_MAX_BYTES),
+        offsets_retention_ms: config.get(keys::OFFSETS_RETENTION_MINUTES) * 60_000,
+        offsets_retention_check_interval_ms: config.get(keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS),
+        consumer_session_timeout_ms: int(keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS),
+        consumer_heartbeat_interval_ms: int(keys::GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS),
+        consumer_max_size: int(keys::GROUP_CONSUMER_MAX_SIZE),
         consumer_assignors: config
-            .items("group.consumer.assignors")
+            .get(keys::GROUP_CONSUMER_ASSIGNORS)
             .iter()
             .map(|name| Arc::from(assignor(name)))
             .collect(),
-        consumer_regex_refresh_interval_ms: int("group.consumer.regex.refresh.interval.ms"),
-        consumer_migration_policy: match &*config.text("group.consumer.migration.policy") {
+        consumer_regex_refresh_interval_ms: int(keys::GROUP_CONSUMER_REGEX_REFRESH_INTERVAL_MS),
+        consumer_migration_policy: match &*config.get(keys::GROUP_CONSUMER_MIGRATION_POLICY) {
             "upgrade" => MigrationPolicy::Upgrade,
             "downgrade" => MigrationPolicy::Downgrade,
             "disabled" => MigrationPolicy::Disabled,
             _ => MigrationPolicy::Bidirectional,
         },
-        share_sessions: SessionSettings::resolve(config, &BTreeMap::new(), "share"),
-        share_max_size: int("group.share.max.size"),
+        share_sessions: SessionSettings::of_share_group(config, &BTreeMap::new()),
+        share_max_size: int(keys::GROUP_SHARE_MAX_SIZE),
         streams: StreamsSettings::resolve(config, &BTreeMap::new()),
-        streams_max_size: int("group.streams.max.size"),
+        streams_max_size: int(keys::GROUP_STREAMS_MAX_SIZE),
     }
 }
 

@@ -5,7 +5,7 @@ use crate::coordinator::Coordinators;
 use crate::coordinator::kind::{EffectsOf, Kind, Replayed};
 use crate::cores::messages::{Event as MeshEvent, TransactionMessage};
 use coreline_cluster::controller::ClusterImage;
-use coreline_config::BrokerConfig;
+use coreline_config::{BrokerConfig, keys};
 use coreline_coordinators::coordinator::{Client, InTransaction, Now, Token};
 use coreline_coordinators::transactions::{
     Coordinator, Event, Order, Request, Response, TopicPartition, TransactionsConfig,
@@ -30,9 +30,9 @@ pub struct TransactionKind {
 impl TransactionKind {
     pub(super) fn new(config: &BrokerConfig) -> Self {
         let config = TransactionsConfig {
-            max_timeout_ms: config.integer("transaction.max.timeout.ms") as i32,
-            id_expiration_ms: config.integer("transactional.id.expiration.ms"),
-            sweep_interval_ms: config.integer("transaction.remove.expired.transaction.cleanup.interval.ms"),
+            max_timeout_ms: config.get(keys::TRANSACTION_MAX_TIMEOUT_MS) as i32,
+            id_expiration_ms: config.get(keys::TRANSACTIONAL_ID_EXPIRATION_MS),
+            sweep_interval_ms: config.get(keys::TRANSACTION_REMOVE_EXPIRED_TRANSACTION_CLEANUP_INTERVAL_MS),
             ..TransactionsConfig::default()
         };
         Self { config, image: RefCell::default(), commits: Cell::new(0) }
@@ -70,7 +70,7 @@ impl Kind for TransactionKind {
     const NAME: &'static str = "transaction";
 
     fn load_bytes(config: &BrokerConfig) -> usize {
-        usize::try_from(config.integer("transaction.state.log.load.buffer.size")).unwrap_or(usize::MAX)
+        usize::try_from(config.get(keys::TRANSACTION_STATE_LOG_LOAD_BUFFER_SIZE)).unwrap_or(usize::MAX)
     }
 
     fn machine(&self, _seed: u64, leader_epoch: i32) -> Coordinator {

@@ -6,6 +6,7 @@ use super::other_brokers;
 use crate::cores::resolve::owned_without_replicas;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::settings::dynamic_values;
+use coreline_config::keys;
 use coreline_coordinators::coordinator::Client;
 use coreline_coordinators::transactions::{Producer, Request, Response, TopicPartition};
 use coreline_formats::error_code::ErrorCode;
@@ -35,7 +36,7 @@ pub async fn add_or_verify(transactions: &Rc<Transactions>, asked: VerifyPartiti
     let shard = transactions.shard();
     let image = shard.image();
     let dynamic = dynamic_values(&image, shard.node_id());
-    if asked.verify_only && !shard.config.flag(dynamic, "transaction.partition.verification.enable") {
+    if asked.verify_only && !shard.config.effective(dynamic, keys::TRANSACTION_PARTITION_VERIFICATION_ENABLE) {
         return vec![ErrorCode::None; asked.partitions.len()];
     }
     let name = |id: &PartitionId| Some((Arc::clone(&image.visible_topic_by_id(id.topic)?.name), id.index.0));

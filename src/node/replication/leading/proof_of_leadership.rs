@@ -4,7 +4,7 @@ use super::Leader;
 use crate::Shard;
 use crate::lease::IN_DOUBT;
 use coreline_cluster::controller::elections::ElectionSettings;
-use coreline_config::DynamicValues;
+use coreline_config::keys;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ impl Leader {
 
 /// Returns true if any replica of a partition can be elected. The file of this node stands for those of the controllers.
 fn elects_uncleanly(shard: &Shard, id: PartitionId) -> bool {
-    let unclean = shard.config.flag(DynamicValues::default(), "unclean.leader.election.enable");
+    let unclean = shard.config.get(keys::UNCLEAN_LEADER_ELECTION_ENABLE);
     let own = ElectionSettings { unclean, ..ElectionSettings::default() };
     let image = shard.image();
     image.topic_by_id(id.topic).is_some_and(|topic| own.of_topic(&image, topic).unclean)

@@ -2,8 +2,9 @@
 //! could correct it, or cut the node off from its cluster. Its files can still go wrong later.
 
 use super::certificate_files::{Versions, check_regular_files, read_files, versions};
-use coreline_config::dynamic_stores::{ALLOW_DN_CHANGES, StoreUse};
-use coreline_config::{BrokerConfig, DynamicValues};
+use coreline_config::BrokerConfig;
+use coreline_config::dynamic_stores::StoreUse;
+use coreline_config::keys::SSL_ALLOW_DN_CHANGES;
 use coreline_security::distinguished_name::subject;
 use coreline_security::settings::{Stores, TlsSettings};
 use coreline_security::tls_config::{client_config, server_config};
@@ -31,7 +32,7 @@ pub fn check_stores(config: &BrokerConfig, listener: &str, own: &BTreeMap<String
     let own = listeners.find(|own| own.name.eq_ignore_ascii_case(listener));
     match (side(true), side(false), own) {
         (Some(clients), Some(servers), Some(own)) => {
-            let may_rename = config.flag(DynamicValues::default(), ALLOW_DN_CHANGES);
+            let may_rename = config.get(SSL_ALLOW_DN_CHANGES);
             check_peers(&clients, &servers, &config.advertised_at(own, own.address.port).host, may_rename)
         }
         _ => Ok(()),
@@ -109,7 +110,7 @@ fn check_peers(
     match (old_name, handshake(new_client, old_server, host)?) {
         (Some(old), new) if new.as_ref() != Some(&old) && !may_rename => Err(format!(
             "the distinguished name would change from {old:?} to {:?}, and this node could lose its permissions. Keep the \
-             name, or set {ALLOW_DN_CHANGES}=true in its configuration file",
+             name, or set {SSL_ALLOW_DN_CHANGES}=true in its configuration file",
             new.unwrap_or_default()
         )),
         _ => Ok(()),
@@ -182,7 +183,7 @@ mod tests {
         }
         assert!(check(&steps[0], &stores(&old, "node", "other", &[&old]), false).is_err(), "another host");
         let renamed = stores(&old, "other", "h", &[&old]);
-        assert!(check(&steps[0], &renamed, false).is_err_and(|why| why.contains(ALLOW_DN_CHANGES)));
+        assert!(check(&steps[0], &renamed, false).is_err_and(|why| why.contains(SSL_ALLOW_DN_CHANGES.name)));
         assert_eq!(check(&steps[0], &renamed, true), Ok(()));
         assert_eq!(check(&stores(&new, "node", "h", &[&old]), &steps[0], false), Ok(()), "a repair");
     }

@@ -41,6 +41,7 @@ use crate::registry::may_on_subject;
 use crate::request::{Asked, Params};
 use coreline_client::Trouble;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
+use coreline_config::keys::HTTP_CONSOLE_ACTIONS;
 use coreline_connection::Client;
 use coreline_registry::access::TOPIC as SCHEMAS;
 use coreline_registry::wire::topic_of;
@@ -52,7 +53,6 @@ use maud::{Html, html};
 use std::fmt::Display;
 use std::sync::Arc;
 
-const SETTING: &str = "coreline.http.console.actions";
 /// The parameter of a confirmation that tells what its preview has shown.
 pub(super) const SCOPE: &str = "previewed";
 /// The longest command or error in a line of the log.
@@ -317,20 +317,23 @@ impl<'a> Offer<'a> {
 
 /// Returns true if the settings enable actions.
 pub(super) fn are_on(app: &App) -> bool {
-    match app.config.text(SETTING).as_str() {
+    match app.config.get(HTTP_CONSOLE_ACTIONS).as_str() {
         "auto" => app.logins.are_needed(),
         other => other == "on",
     }
 }
 
 fn disabled() -> Refusal {
-    Refusal::new(StatusCode::FORBIDDEN, format!("actions are disabled on this node: set {SETTING}=on to enable them"))
+    Refusal::new(
+        StatusCode::FORBIDDEN,
+        format!("actions are disabled on this node: set {HTTP_CONSOLE_ACTIONS}=on to enable them"),
+    )
 }
 
 /// Checks that the console is not read-only. Resetting offsets and aborting transactions have pages of their own, and need only
 /// this: released versions allow them without authentication.
 pub(super) fn check_not_off(app: &App) -> Result<(), Refusal> {
-    if app.config.text(SETTING) == "off" { Err(disabled()) } else { Ok(()) }
+    if app.config.get(HTTP_CONSOLE_ACTIONS) == "off" { Err(disabled()) } else { Ok(()) }
 }
 
 /// Returns true if a page may link to one of those two actions.

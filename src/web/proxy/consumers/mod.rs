@@ -20,7 +20,7 @@ use super::limits::Reserved;
 use crate::answer::Answer;
 use bodies::{Commit, NewConsumer, Partitions, Seek, Settings, Subscription};
 use consumer::Consumer;
-use coreline_config::BrokerConfig;
+use coreline_config::{BrokerConfig, keys};
 use coreline_connection::OffsetSpec;
 use coreline_rest_messages::{ApiError, Format, code, quoted};
 use coreline_security::Resource;
@@ -98,7 +98,7 @@ impl Consumers {
     pub(super) fn new(config: &BrokerConfig) -> Self {
         Self {
             instances: RefCell::default(),
-            idle_max: Duration::from_millis(config.integer("coreline.http.proxy.consumer.timeout.ms") as u64),
+            idle_max: Duration::from_millis(config.get(keys::HTTP_PROXY_CONSUMER_TIMEOUT_MS) as u64),
         }
     }
 

@@ -1,7 +1,8 @@
-//! The configuration keys about ACLs, and what they mean.
+//! What the settings about ACLs mean.
 
 use super::config_providers::why_unresolved;
-use super::key_definition::{Definition, Kind, Rule};
+use super::key_definition::Definition;
+use super::keys;
 use super::unknown_key_checks::Unused;
 use super::unsupported_kafka_keys::key_of_listener;
 use super::value::ConfigError;
@@ -11,60 +12,14 @@ use coreline_security::roles;
 use std::collections::BTreeMap;
 
 /// The setting that enables authorization.
-pub const AUTHORIZER_KEY: &str = "authorizer.class.name";
+pub const AUTHORIZER_KEY: &str = keys::AUTHORIZER_CLASS_NAME.name;
 const CLASS: &str = AUTHORIZER_KEY;
-const SUPER_USERS: &str = "super.users";
-const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
-const PRINCIPAL_BUILDER: &str = "principal.builder.class";
+const SUPER_USERS: &str = keys::SUPER_USERS.name;
+const ALLOW_EVERYONE: &str = keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND.name;
+const PRINCIPAL_BUILDER: &str = keys::PRINCIPAL_BUILDER_CLASS.name;
 
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-const DEFAULT_BUILDER: &str = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
-
-const fn text(name: &'static str, default: &'static str, doc: &'static str) -> Definition {
-    Definition { name, kind: Kind::String, default: Some(default), rule: Rule::Any, dynamic: false, doc }
-}
-
-/// The keys. Their texts are checked when there is an authorizer: other nodes may have any values.
-pub(super) const ACL_KEYS: &[Definition] = &[
-    text(
-        CLASS,
-        "",
-        "The authorizer. org.apache.kafka.metadata.authorizer.StandardAuthorizer enables authorization with ACLs. If empty, all clients are allowed all operations.",
-    ),
-    text(
-        SUPER_USERS,
-        "",
-        "Principals that are allowed all operations, as User:NAME or Group:NAME, separated by semicolons. Include the controllers as users, because a new cluster has no ACLs. Other nodes only need an ACL for ClusterAction on the cluster.",
-    ),
-    text(
-        ALLOW_EVERYONE,
-        "false",
-        "Whether all clients may access a resource that no ACL matches. If false, only super.users may access it.",
-    ),
-    text(
-        PRINCIPAL_BUILDER,
-        DEFAULT_BUILDER,
-        "The class that builds the principal of a connection. If an authorizer is configured, only the default is \
-         accepted.",
-    ),
-    Definition {
-        kind: Kind::Boolean,
-        dynamic: true,
-        ..text(
-            roles::ENABLE,
-            "false",
-            "Whether ACLs and super.users for Group:NAME apply to the members of that role or group. It can be set only as a dynamic default of the cluster, so that all nodes have the same value.",
-        )
-    },
-    Definition {
-        dynamic: true,
-        ..text(
-            roles::CLAIM,
-            roles::DEFAULT_CLAIM,
-            "The JWT claim with the groups of a user, or the path to it, such as realm_access.roles; empty for none. It can be set only as a dynamic default of the cluster.",
-        )
-    },
-];
+const DEFAULT_BUILDER: &str = keys::PRINCIPAL_BUILDER_CLASS.definition.default.expect("it has a default");
 
 /// Returns true for `principal.builder.class`, also of one listener.
 fn is_builder(key: &str) -> bool {
@@ -73,7 +28,7 @@ fn is_builder(key: &str) -> bool {
 
 /// Returns the definition of a key about ACLs for one listener; `None` for other keys.
 pub(super) fn acl_key_of_listener(key: &str) -> Option<&'static Definition> {
-    ACL_KEYS.iter().find(|d| d.name == PRINCIPAL_BUILDER && is_builder(key))
+    is_builder(key).then_some(keys::PRINCIPAL_BUILDER_CLASS.definition)
 }
 
 /// Reads the settings of the authorizer; `None` if there is none.
@@ -111,7 +66,7 @@ pub(super) fn authorizer(set: &BTreeMap<String, String>) -> Result<Option<Author
             "clients would get different principals than this class assigns, and therefore different permissions",
         ));
     }
-    if let Some(expected) = why_unresolved(text(SUPER_USERS), text("config.providers")) {
+    if let Some(expected) = why_unresolved(text(SUPER_USERS), text(keys::CONFIG_PROVIDERS.name)) {
         return Err(invalid(SUPER_USERS, expected));
     }
     let principals = text(SUPER_USERS).split(';').map(str::trim).filter(|principal| !principal.is_empty());
