@@ -7,14 +7,14 @@ use super::kafka::acls::{EntryFlags, ResourceFlags};
 use super::table::{joined, table};
 use crate::dry_run::DryRun;
 use crate::refusal::refusal;
-use coreline_client::acls::{Bindings, Entry, Resource, create, delete, describe};
+use coreline_client::acls::{Bindings, Entry, Resource, acls_of};
 use coreline_client::in_words::{not_found, printable};
-use coreline_client::{call_coreline, error_reason, is_coreline};
+use coreline_client::{Admin, call_coreline, error_reason, is_coreline};
 use coreline_connection::Client;
 use coreline_desired_state::access::dormant_denial;
 use coreline_formats::protocol::roles::DescribeRolesRequest;
-use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind};
-use coreline_security::{Acl, Principal, acl_mistakes};
+use coreline_security::acl_binding::{PatternKind, ResourceKind};
+use coreline_security::{Acl, acl_mistakes};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -87,7 +87,7 @@ pub(crate) fn run(args: &AclArgs) -> Result<String, String> {
     let (done, acls) = match &args.action {
         Action::List { resources: flags, principal } => {
             let principals = parse_principals(principal)?;
-            let mut found = describe(&mut connect()?, &resources(flags, false), error_reason)?;
+            let mut found = Admin::new(&mut connect()?).describe_acls(&resources(flags, false), error_reason)?;
             for entries in found.values_mut().filter(|_| !principals.is_empty()) {
                 entries.retain(|entry| principals.contains(&entry.principal));
             }
@@ -102,11 +102,11 @@ pub(crate) fn run(args: &AclArgs) -> Result<String, String> {
             let mut client = connect()?;
             if dry_run.is_on {
                 // This fails if the cluster has no authorizer.
-                describe(&mut client, &wanted.keys().cloned().collect(), error_reason)?;
+                Admin::new(&mut client).describe_acls(&wanted.keys().cloned().collect(), error_reason)?;
             } else {
-                wanted
-                    .iter()
-                    .try_for_each(|(resource, entries)| create(&mut client, resource, entries, error_reason))?;
+                wanted.iter().try_for_each(|(resource, entries)| {
+                    Admin::new(&mut client).create_acls(resource, entries, error_reason)
+                })?;
             }
             (dry_run.words("Added:\n", "Would add:\n"), wanted)
         }
@@ -130,23 +130,6 @@ pub(crate) fn run(args: &AclArgs) -> Result<String, String> {
         return Ok(format!("{}\n", objects.collect::<Value>()));
     }
     Ok(format!("{done}{}", table(&COLUMNS.map(|(_, heading)| heading), 0..0, &rows)))
-}
-
-/// Returns `None` for an ACL with a part that this version does not know.
-pub(crate) fn acl_of(resource: &Resource, entry: &Entry) -> Option<Acl> {
-    Some(Acl {
-        resource: ResourceKind::from_code(resource.kind)?,
-        pattern: PatternKind::from_code(resource.pattern)?,
-        name: resource.name.clone(),
-        principal: Principal::parse(&entry.principal)?,
-        host: entry.host.clone(),
-        operation: Operation::from_code(entry.operation)?,
-        permission: Permission::from_code(entry.permission)?,
-    })
-}
-
-pub(crate) fn acls_of(bindings: &Bindings) -> impl Iterator<Item = Acl> {
-    bindings.iter().flat_map(|(resource, entries)| entries.iter().filter_map(move |entry| acl_of(resource, entry)))
 }
 
 /// Refuses ACLs whose effect is not what their flags seem to say. `kafka-acls` adds them, as the original does.
@@ -200,7 +183,7 @@ fn matching(
             || entries.contains(found)
             || entries.contains(&Entry { operation: ANY_OPERATION, ..found.clone() })
     };
-    let found = describe(client, &BTreeSet::from([filter.clone()]), error_reason)?.into_iter();
+    let found = Admin::new(client).describe_acls(&BTreeSet::from([filter.clone()]), error_reason)?.into_iter();
     let found = found.flat_map(|(resource, all)| all.into_iter().map(move |entry| (resource.clone(), entry)));
     Ok(found.filter(|(_, entry)| matches(entry)).collect())
 }
@@ -211,7 +194,7 @@ fn remove(client: &mut Client, wanted: &Bindings, dry_run: DryRun) -> Result<Bin
         let found = if dry_run.is_on {
             matching(client, filter, entries)?
         } else {
-            delete(client, filter, entries, error_reason)?
+            Admin::new(client).delete_acls(filter, entries, error_reason)?
         };
         for (resource, entry) in found {
             removed.entry(resource).or_default().insert(entry);

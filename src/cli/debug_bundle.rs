@@ -8,10 +8,10 @@ use coreline_broker::diagnostics::without_url_credentials;
 use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_client::in_words::{bytes, counted, printable};
 use coreline_client::quorum::Quorum;
-use coreline_client::settings::TOPIC;
+use coreline_client::settings::{Extra, Kind};
 use coreline_client::status::Status;
 use coreline_client::traffic::{Order, Traffic, View};
-use coreline_client::{ClusterAccess, error_reason, str_bytes};
+use coreline_client::{Admin, ClusterAccess, error_reason};
 use coreline_config::Source;
 use coreline_connection::{Client, ConnectOptions};
 use coreline_formats::protocol::describe_diagnostics::DescribeDiagnosticsRequest;
@@ -19,8 +19,6 @@ use coreline_formats::protocol::describe_latency::DescribeLatencyRequest;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use jiff::Timestamp;
-use kafka_protocol::messages::DescribeConfigsRequest;
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -198,13 +196,9 @@ fn topics(access: &ClusterAccess) -> Result<Value, String> {
     for (name, topic) in client.metadata(None)?.topics {
         all.insert(name, json!({ "leaders": topic.leaders, "replicas": topic.replicas, "in_sync": topic.in_sync }));
     }
-    let resource = |name: &String| {
-        let resource = DescribeConfigsResource::default().with_resource_type(TOPIC).with_resource_name(str_bytes(name));
-        resource.with_configuration_keys(None)
-    };
-    let resources: Vec<_> = all.keys().take(TOPIC_SETTINGS_MAX).map(resource).collect();
-    for some in resources.chunks(TOPICS_PER_REQUEST) {
-        for result in client.call(&DescribeConfigsRequest::default().with_resources(some.to_vec()))?.results {
+    let names: Vec<String> = all.keys().take(TOPIC_SETTINGS_MAX).cloned().collect();
+    for some in names.chunks(TOPICS_PER_REQUEST) {
+        for result in Admin::new(&mut client).describe_configs(Kind::Topic, some, None, Extra::Nothing)? {
             let own = result.configs.iter().filter(|config| config.config_source == Source::Topic.wire());
             if let Some(topic) = all.get_mut(result.resource_name.as_str()).filter(|_| result.error_code == 0) {
                 topic["configs"] = own.map(|config| (config.name.as_str(), config.value.as_deref())).collect();

@@ -2,11 +2,11 @@
 
 use super::CommonArgs;
 use super::dry_run::DryRun;
-use super::kafka::features::{Levels, UPGRADE, downgrade, features, leave_out_missing, send, update};
-use super::kafka::release_versions::level_name;
 use super::table::{lines, table};
-use coreline_client::error_reason;
+use coreline_client::features::{UPGRADE, downgrade, leave_out_missing, levels_of_release, once_each};
 use coreline_client::in_words::not_found;
+use coreline_client::release_versions::{level_name, parse_level};
+use coreline_client::{Admin, error_reason};
 use kafka_protocol::messages::ApiVersionsResponse;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -55,32 +55,28 @@ struct Target {
 /// Runs the command. Returns its output.
 pub(crate) fn run(args: &FeatureArgs) -> Result<String, String> {
     let mut client = args.common.connect(TIMEOUT)?;
-    let described = features(&mut client)?;
+    let described = Admin::new(&mut client).features()?;
     let (known, as_json) = (levels(&described), args.common.json);
-    let (operation, kind, target) = match &args.action {
+    let (kind, target) = match &args.action {
         Action::List => return Ok(list(&known, as_json)),
-        Action::Upgrade(target) => ("upgrade", UPGRADE, target),
-        Action::Downgrade { target, is_unsafe } => ("downgrade", downgrade(*is_unsafe), target),
+        Action::Upgrade(target) => (UPGRADE, target),
+        Action::Downgrade { target, is_unsafe } => (downgrade(*is_unsafe), target),
     };
     let Target { levels, release_version, dry_run } = target;
-    let asked = Levels {
-        metadata: None,
-        release_version: release_version.clone(),
-        features: levels.clone(),
-        dry_run: dry_run.is_on,
+    let mut wanted = match release_version {
+        Some(release) => levels_of_release(release, kind)?,
+        None => once_each(levels.iter().map(|level| parse_level(level)))?,
     };
-    let mut update = update(operation, kind, &asked)?;
     if release_version.is_some() {
-        leave_out_missing(&mut update.levels, &described);
-    } else if let Some(name) = update.levels.keys().find(|name| !known.contains_key(name.as_str())) {
+        leave_out_missing(&mut wanted, &described);
+    } else if let Some(name) = wanted.keys().find(|name| !known.contains_key(name.as_str())) {
         return Err(not_found("feature", name) + "; 'coreline feature list' shows all features");
     }
-    let response = send(&mut client, &update)?;
+    let response = Admin::new(&mut client).update_features(&wanted, kind, dry_run.mode())?;
     if response.error_code != 0 {
         return Err(error_reason(response.error_code, response.error_message.as_deref()));
     }
-    let changes =
-        update.levels.iter().map(|(name, to)| (name, known.get(name.as_str()).map_or(0, |[level, ..]| *level), *to));
+    let changes = wanted.iter().map(|(name, to)| (name, known.get(name.as_str()).map_or(0, |[level, ..]| *level), *to));
     if as_json {
         let objects = changes.map(|(name, from, to)| json!({ "feature": name, "previous_level": from, "level": to }));
         return Ok(format!("{}\n", objects.collect::<Value>()));

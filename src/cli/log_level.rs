@@ -1,13 +1,12 @@
 //! `coreline log-level`: prints and changes the log levels of running brokers.
 
 use super::CommonArgs;
-use super::kafka::configs::{Kind, described, key_and_value};
 use super::table::table;
 use crate::dry_run::DryRun;
 use coreline_broker::diagnostics::{LOG_LEVELS, ROOT_LOGGER};
 use coreline_client::each_node::{NodeClient, brokers, on_each};
-use coreline_client::error_reason;
-use coreline_client::settings::change_settings;
+use coreline_client::settings::{Kind, key_and_value};
+use coreline_client::{Admin, error_reason};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
@@ -66,14 +65,14 @@ fn change_and_describe(node: &mut NodeClient, args: &LogLevelArgs) -> Result<Lev
         let set = args.levels.iter().map(|(logger, level)| (logger.as_str(), Some(level.as_str())));
         let changes = set.chain(args.reset.iter().map(|logger| (logger.as_str(), None)));
         if let Some(refused) =
-            change_settings(client, Kind::BrokerLogger.resource(), &name, changes, args.dry_run.mode())?
+            Admin::new(client).change_settings(Kind::BrokerLogger, &name, changes, args.dry_run.mode())?
         {
             let why = error_reason(refused.error_code, refused.error_message.as_deref());
             let resets_root = args.reset.iter().any(|logger| logger == ROOT_LOGGER);
             return Err(if resets_root { format!("{why}; run `coreline log-level info` instead") } else { why });
         }
     }
-    let found = described(client, Kind::BrokerLogger, &name)?;
+    let found = Admin::new(client).describe_resource(Kind::BrokerLogger, &name)?;
     if found.error_code != 0 {
         return Err(error_reason(found.error_code, found.error_message.as_deref()));
     }

@@ -4,15 +4,14 @@ use super::CommonArgs;
 use super::dry_run::check_writable;
 use super::json_records::parse_line;
 use super::kafka::client_config::Part;
-use super::kafka::configs::cleanup_policy;
 use super::kafka::console_producer::{acks, codec};
 use super::line_sender::{LINE_BYTES_MAX, Parsed, send_lines, split_once};
 use super::text_input::{Lines, LoneCr};
 use bytes::Bytes;
 use clap::ValueEnum;
 use coreline_client::in_words::{counted, not_hosted};
-use coreline_client::now_ms;
 use coreline_client::record_sender::{BUFFER_BYTES, SendOptions, Sender};
+use coreline_client::{Admin, now_ms};
 use coreline_connection::{Client, Compression, NewRecord};
 use coreline_formats::protocol::topic_name;
 use coreline_formats::text::decode;
@@ -138,8 +137,8 @@ fn preview(args: &ProduceArgs, mut client: Client) -> Result<String, String> {
     let partitions = client.metadata(None)?.topics.get(topic).map(|found| found.leaders.len());
     topic_name::check(topic).map_err(|why| format!("{topic}: {why}"))?;
     // A producer needs no permission to read the settings.
-    let needs_keys =
-        partitions.is_some() && cleanup_policy(&mut client, topic).is_ok_and(|policy| policy.contains("compact"));
+    let needs_keys = partitions.is_some()
+        && Admin::new(&mut client).cleanup_policy(topic).is_ok_and(|policy| policy.contains("compact"));
     check_writable(client, topic)?;
     let mut lines = Lines::new(std::io::stdin().lock(), LINE_BYTES_MAX, LoneCr::EndsLineWithoutLf);
     let (mut number, mut records) = (0_u64, 0_u64);

@@ -13,10 +13,9 @@ use super::CommonArgs;
 use crate::dry_run::DryRun;
 use crate::refusal::refusal;
 use crate::table::joined;
+use coreline_client::Admin;
 use coreline_client::in_words::not_found;
-use coreline_client::quorum::{
-    NewVoter, Quorum, Replica, add_voter, objection_to_voters, progress_in_words, remove_voter,
-};
+use coreline_client::quorum::{NewVoter, Quorum, Replica, objection_to_voters, progress_in_words};
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
 use serde_json::{Value, json};
@@ -88,7 +87,7 @@ pub(crate) fn run(args: &QuorumArgs) -> Result<String, String> {
             let note = if dry_run.is_on {
                 check_new_voter(&quorum, &voter).map(|()| None)?
             } else {
-                add_voter(&mut client, &voter)?
+                Admin::new(&mut client).add_voter(&voter)?
             };
             Ok(changed(voter.id, true, note.as_deref(), *dry_run, as_json))
         }
@@ -104,7 +103,8 @@ pub(crate) fn run(args: &QuorumArgs) -> Result<String, String> {
             if !allow_two_voters {
                 refuse_two_voters(quorum.voters.len() - 1)?;
             }
-            let note = if dry_run.is_on { None } else { remove_voter(&mut client, *node, voter.directory)? };
+            let note =
+                if dry_run.is_on { None } else { Admin::new(&mut client).remove_voter(*node, voter.directory)? };
             Ok(changed(*node, false, note.as_deref(), *dry_run, as_json))
         }
         Action::Recover(args) => recover::run(args, as_json),

@@ -1,25 +1,23 @@
 //! `coreline quota`: lists, sets and deletes the quotas of users, client ids and IP addresses.
 
 use super::CommonArgs;
-use super::kafka::configs::Changes;
-use super::kafka::configs::clients::{alter_quotas, part, quotas_of};
-use super::kafka::configs::entities::{Entities, EntityType};
 use super::table::{joined, table};
 use crate::dry_run::DryRun;
 use clap::builder::NonEmptyStringValueParser as NonEmpty;
+use coreline_client::Admin;
 use coreline_client::in_words::not_found;
-use coreline_client::quotas::{parse_key, parse_quota};
+use coreline_client::quotas::{CLIENT_ID, IP, QuotaFilter, USER, parse_key, parse_quota};
 use coreline_connection::Client;
 use coreline_security::quota::QuotaKey;
 use kafka_protocol::messages::describe_client_quotas_response::EntryData;
 use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The parts of an entity, with their names in JSON.
-const PARTS: [(EntityType, &str); 3] =
-    [(EntityType::User, "user"), (EntityType::Client, "client_id"), (EntityType::Ip, "ip")];
+const PARTS: [(&str, &str); 3] = [(USER, "user"), (CLIENT_ID, "client_id"), (IP, "ip")];
 
 /// List, set and delete the quotas of users, client ids and IP addresses.
 #[derive(Debug, clap::Args)]
@@ -80,7 +78,7 @@ struct EntityArgs {
 }
 
 impl EntityArgs {
-    fn entities(&self) -> Entities {
+    fn entities(&self) -> QuotaFilter {
         // The empty name stands for the default.
         let names = [
             self.user.clone().or(self.default_user.then(String::new)),
@@ -88,11 +86,11 @@ impl EntityArgs {
             self.ip.map(|ip| ip.to_string()).or(self.default_ip.then(String::new)),
         ];
         let (types, names) = PARTS.iter().zip(names).filter_map(|((kind, _), name)| Some((*kind, name?))).unzip();
-        Entities { types, names }
+        QuotaFilter { types, names }
     }
 
     /// Returns the one entity that a change is about.
-    fn entity(&self) -> Result<Entities, String> {
+    fn entity(&self) -> Result<QuotaFilter, String> {
         let missing = "name the entity with --user, --client-id or --ip, or with one of the --default flags";
         Some(self.entities()).filter(|entity| !entity.types.is_empty()).ok_or_else(|| missing.to_owned())
     }
@@ -106,13 +104,14 @@ pub(crate) fn run(args: &QuotaArgs) -> Result<String, String> {
     let connect = || args.common.connect(TIMEOUT);
     let (done, rows) = match &args.action {
         Action::List(filter) => {
-            let found = quotas_of(&mut connect()?, &filter.entities(), false)?;
+            let found = Admin::new(&mut connect()?).quotas_of(&filter.entities(), false)?;
             ("", found.iter().map(Quotas::described).collect())
         }
         Action::Set { entity, quotas, dry_run } => {
             let entity = entity.entity()?;
-            let set = quotas.iter().map(|(key, value)| (key.name().to_owned(), value.to_string())).collect();
-            alter_quotas(&mut connect()?, &entity, &Changes { set, delete: Vec::new() }, dry_run.mode())?;
+            let set: BTreeMap<_, _> =
+                quotas.iter().map(|(key, value)| (key.name().to_owned(), value.to_string())).collect();
+            Admin::new(&mut connect()?).set_and_delete_quotas(&entity, &set, &[], dry_run.mode())?;
             let values = quotas.iter().map(|(key, value)| (key.name().to_owned(), *value)).collect();
             (dry_run.words("Set:\n", "Would set:\n"), vec![Quotas::of(&entity, values)])
         }
@@ -124,9 +123,9 @@ pub(crate) fn run(args: &QuotaArgs) -> Result<String, String> {
     Ok(if args.common.json { to_json(&rows) } else { format!("{done}{}", to_text(&rows)) })
 }
 
-fn delete(client: &mut Client, entity: &Entities, keys: &[QuotaKey], dry_run: DryRun) -> Result<Quotas, String> {
+fn delete(client: &mut Client, entity: &QuotaFilter, keys: &[QuotaKey], dry_run: DryRun) -> Result<Quotas, String> {
     let mut values: Vec<_> =
-        quotas_of(client, entity, true)?.iter().flat_map(|entry| Quotas::described(entry).values).collect();
+        Admin::new(client).quotas_of(entity, true)?.iter().flat_map(|entry| Quotas::described(entry).values).collect();
     if let Some(key) = keys.iter().find(|key| values.iter().all(|(known, _)| known != key.name())) {
         return Err(not_found("quota", key.name()) + " for this entity; 'coreline quota list' shows all quotas");
     }
@@ -135,8 +134,8 @@ fn delete(client: &mut Client, entity: &Entities, keys: &[QuotaKey], dry_run: Dr
         let names = joined(entity.names.iter().map(|name| if name.is_empty() { "(default)" } else { name }), ", ");
         return Err(not_found("quota entity", names) + "; 'coreline quota list' shows all quotas");
     }
-    let delete = values.iter().map(|(key, _)| key.clone()).collect();
-    alter_quotas(client, entity, &Changes { set: Default::default(), delete }, dry_run.mode())?;
+    let delete: Vec<String> = values.iter().map(|(key, _)| key.clone()).collect();
+    Admin::new(client).set_and_delete_quotas(entity, &BTreeMap::new(), &delete, dry_run.mode())?;
     Ok(Quotas::of(entity, values))
 }
 
@@ -148,7 +147,7 @@ struct Quotas {
 }
 
 impl Quotas {
-    fn of(Entities { types, names }: &Entities, values: Vec<(String, f64)>) -> Self {
+    fn of(QuotaFilter { types, names }: &QuotaFilter, values: Vec<(String, f64)>) -> Self {
         Self {
             names: PARTS.map(|(kind, _)| Some(names[types.iter().position(|known| *known == kind)?].clone())),
             values,
@@ -156,8 +155,8 @@ impl Quotas {
     }
 
     fn described(entry: &EntryData) -> Self {
-        let name = |(kind, _)| {
-            let found = entry.entity.iter().find(|entity| entity.entity_type.as_str() == part(kind).0)?;
+        let name = |(kind, _): (&str, &str)| {
+            let found = entry.entity.iter().find(|entity| entity.entity_type.as_str() == kind)?;
             Some(found.entity_name.as_deref().unwrap_or_default().to_owned())
         };
         Self {

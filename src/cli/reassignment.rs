@@ -3,16 +3,17 @@
 
 use super::CommonArgs;
 use super::dry_run::DryRun;
-use super::kafka::reassign_partitions::brokers::Brokers;
-use super::kafka::reassign_partitions::json_files::{Plan, Replicas, in_words, to_json};
-use super::kafka::reassign_partitions::{directories, propose, replicas_of_topics, throttles};
 use super::table::{joined, lines, table};
+use super::terminal::note;
 use super::text_input::read_file;
 use super::units::size;
+use coreline_client::Admin;
 use coreline_client::balance::Balancer;
 use coreline_client::groups::TopicPartition;
 use coreline_client::in_words::{counted, not_found, not_hosted};
-use coreline_client::reassignments::{Reassignments, reassign, reassignments};
+use coreline_client::reassignments::brokers::Brokers;
+use coreline_client::reassignments::plan::{Plan, Replicas, in_words, propose, to_json};
+use coreline_client::reassignments::{Reassignments, directories, throttles};
 use coreline_cluster::controller::replica_placement::Candidate;
 use coreline_connection::Client;
 use coreline_formats::ids::BrokerId;
@@ -110,7 +111,7 @@ fn parse_move(text: &str) -> Result<(TopicPartition, Vec<i32>), String> {
 pub(crate) fn run(args: &ReassignmentArgs) -> Result<String, String> {
     let (options, as_json) = (args.common.options(TIMEOUT)?, args.common.json);
     let client = &mut Client::connect(&args.common.bootstrap_server, &options)?;
-    let (brokers, mut going_on) = (Brokers::ask(client, options)?, reassignments(client)?);
+    let (brokers, mut going_on) = (Brokers::ask(client, options, note)?, Admin::new(client).reassignments()?);
     match &args.action {
         Action::List => {
             let waits = if going_on.is_empty() { None } else { waits(&args.common) };
@@ -156,7 +157,7 @@ pub(crate) fn run(args: &ReassignmentArgs) -> Result<String, String> {
 
 /// Returns the replicas of all partitions of these topics, which must exist.
 fn replicas_of(client: &mut Client, topics: &[String]) -> Result<Replicas, String> {
-    let found = replicas_of_topics(client, &topics.iter().map(String::as_str).collect())?;
+    let found = Admin::new(client).replicas_of_topics(&topics.iter().map(String::as_str).collect())?;
     match topics.iter().find(|topic| !found.contains_key(&((*topic).clone(), 0))) {
         Some(topic) => Err(not_hosted("topic", topic)),
         None => Ok(found),
@@ -172,7 +173,7 @@ fn check_running<'a>(brokers: &Brokers, mut ids: impl Iterator<Item = &'a i32>) 
 
 fn send(client: &mut Client, wanted: &BTreeMap<TopicPartition, Option<Vec<i32>>>) -> Result<(), String> {
     let refused: Vec<String> =
-        reassign(client, wanted, true)?.iter().map(|(at, why)| format!("{}: {why}", in_words(at))).collect();
+        Admin::new(client).reassign(wanted, true)?.iter().map(|(at, why)| format!("{}: {why}", in_words(at))).collect();
     if refused.is_empty() { Ok(()) } else { Err(refused.join("; ")) }
 }
 
@@ -189,7 +190,7 @@ fn start(
     };
     plan.check()?;
     let wanted = plan.replicas();
-    let now = replicas_of_topics(client, &wanted.keys().map(|(topic, _)| topic.as_str()).collect())?;
+    let now = Admin::new(client).replicas_of_topics(&wanted.keys().map(|(topic, _)| topic.as_str()).collect())?;
     if let Some(missing) = wanted.keys().find(|at| !now.contains_key(*at)) {
         return Err(not_hosted("partition", in_words(missing)));
     }
@@ -210,7 +211,8 @@ fn start(
             )?;
         }
         send(client, &wanted.iter().map(|(at, ids)| (at.clone(), Some(ids.clone()))).collect())?;
-        if let Some((at, id)) = directories::begin_moves(brokers, plan.directories, REPLICA_WITHIN, |_| {})?.first() {
+        if let Some((at, id)) = directories::begin_moves(brokers, plan.directories, REPLICA_WITHIN, |_, _| {})?.first()
+        {
             return Err(format!(
                 "the reassignments have started, but broker {id} has no replica of {} yet: repeat the command",
                 in_words(at)

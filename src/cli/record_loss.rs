@@ -1,29 +1,22 @@
 //! Counts the records that a change would delete, for `topic alter`, `setting` and `apply`. `coreline_config::retention` has the rules.
 
-use crate::acl::acls_of;
 use crate::refusal::refusal;
 use crate::table::joined;
 use crate::terminal::note;
+use coreline_client::acls::acls_of;
 use coreline_client::groups::TopicPartition;
 use coreline_client::in_words::counted;
 use coreline_client::leaders::Leaders;
-use coreline_client::settings::TOPIC;
-use coreline_client::topic_changes::check;
-use coreline_client::{ClusterAccess, Trouble, acls, error_reason, grouped, now_ms, str_bytes};
+use coreline_client::{Admin, ClusterAccess, Trouble, error_reason, grouped, now_ms};
 use coreline_config::Source;
 use coreline_config::deletion::{PROTECTION, is_protected, protected_message};
 use coreline_config::retention::{Changes, Cut, KEYS, Log, Sources, decides};
 use coreline_connection::{Client, OffsetSpec};
 use coreline_formats::error_code::ErrorCode;
 use coreline_security::acl_binding::{PatternKind, ResourceKind};
-use kafka_protocol::messages::DescribeConfigsRequest;
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Setting;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The topics in one DescribeConfigs request. Each takes about 3 KiB in the response.
-const TOPICS_MAX: usize = 500;
 /// A message names this many topics.
 const NAMED_MAX: usize = 10;
 /// Records that expire this soon after the change count, too: nobody could undo it in time.
@@ -37,28 +30,6 @@ pub(crate) const HIDDEN: &str = "topics that you may not describe";
 
 /// The topics that would lose records, each with their number; `None` if a leader has not told it.
 pub(crate) type Losses = BTreeMap<String, Option<i64>>;
-
-/// Passes the settings of each topic that exists to `take`: all, or these `keys` with their synonyms.
-pub(crate) fn describe_topics(
-    client: &mut Client,
-    names: &[&str],
-    keys: Option<&[&str]>,
-    mut take: impl FnMut(&str, &[Setting]),
-) -> Result<(), String> {
-    let resource = DescribeConfigsResource::default().with_resource_type(TOPIC);
-    let resource = resource.with_configuration_keys(keys.map(|keys| keys.iter().copied().map(str_bytes).collect()));
-    for some in names.chunks(TOPICS_MAX) {
-        let resources = some.iter().map(|name| resource.clone().with_resource_name(str_bytes(name))).collect();
-        let request = DescribeConfigsRequest::default().with_resources(resources).with_include_synonyms(keys.is_some());
-        for found in client.call(&request)?.results {
-            if found.error_code != ErrorCode::UnknownTopicOrPartition.code() {
-                check(&found.resource_name, found.error_code, found.error_message.as_ref())?;
-                take(&found.resource_name, &found.configs);
-            }
-        }
-    }
-    Ok(())
-}
 
 /// Returns the topics whose rules get stricter. Changes `of_brokers` reach all topics. If they are for one broker,
 /// the client must be connected to it.
@@ -74,7 +45,7 @@ pub(crate) fn cuts(
     }
     let names = of_topics.iter().filter(|(_, changes)| reaches_all || matters(changes)).map(|(name, _)| name.as_str());
     let mut cuts = BTreeMap::new();
-    describe_topics(client, &names.collect::<Vec<_>>(), Some(&KEYS), |name, settings| {
+    Admin::new(client).settings_of_topics(&names.collect::<Vec<_>>(), Some(&KEYS), |name, settings| {
         let synonyms = settings.iter().flat_map(|setting| &setting.synonyms);
         let values =
             synonyms.filter_map(|one| Some(((one.name.to_string(), one.source), one.value.as_ref()?.to_string())));
@@ -89,7 +60,7 @@ pub(crate) fn cuts(
 ///
 /// Metadata refuses such a name whether or not it has a topic. Names that match the same ACLs fare alike, so one of each kind is tried.
 pub(crate) fn sees_all_topics(client: &mut Client) -> Result<bool, String> {
-    let all = match acls::describe(client, &BTreeSet::new(), error_reason) {
+    let all = match Admin::new(client).describe_acls(&BTreeSet::new(), error_reason) {
         Err(Trouble::Refused(code, _)) if code == ErrorCode::SecurityDisabled.code() => return Ok(true),
         Err(Trouble::Refused(code, _)) if code == ErrorCode::ClusterAuthorizationFailed.code() => return Ok(false),
         all => all?,
@@ -141,7 +112,7 @@ pub(crate) fn check_accepted(client: &mut Client, losses: &Losses, is_accepted: 
     let what = format!("this change {}", joined(named.chain(more), ", and "));
     // The controller refuses it for a protected topic, so the flag would be the wrong advice.
     let (names, mut protected) = (Vec::from_iter(losses.keys().map(String::as_str)), None);
-    describe_topics(client, &names, Some(&[PROTECTION]), |name, settings| {
+    Admin::new(client).settings_of_topics(&names, Some(&[PROTECTION]), |name, settings| {
         let values = settings.iter().filter_map(|one| Some((one.name.to_string(), one.value.as_ref()?.to_string())));
         if is_protected(&values.collect()) {
             protected.get_or_insert_with(|| protected_message(name));

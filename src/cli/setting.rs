@@ -2,7 +2,6 @@
 
 use super::CommonArgs;
 use super::dry_run::DryRun;
-use super::kafka::configs::{Kind, is_set_on_entity, settings};
 use super::table::{lines, table};
 use super::terminal::note;
 use super::units::{setting, setting_in_words};
@@ -11,8 +10,8 @@ use crate::refusal::refusal;
 use crate::secret_text::SecretText;
 use coreline_client::each_node::{NodeClient, brokers};
 use coreline_client::in_words::not_found;
-use coreline_client::settings::{change_settings, show_in_effect};
-use coreline_client::{ClusterAccess, error_reason};
+use coreline_client::settings::{Kind, is_set_on_entity, show_in_effect};
+use coreline_client::{Admin, ClusterAccess, error_reason};
 use coreline_config::retention::{Changes, decides};
 use coreline_config::{Source, Unused, topic_key, unused_settings};
 use coreline_connection::Client;
@@ -97,7 +96,7 @@ pub(crate) fn run(args: &SettingArgs) -> Result<String, String> {
     };
     check_loss(args, client, &changes)?;
     let asked = changes.iter().map(|(key, value)| (*key, value.as_deref()));
-    if let Some(refused) = change_settings(client, Kind::Broker.resource(), &name, asked, dry_run.mode())? {
+    if let Some(refused) = Admin::new(client).change_settings(Kind::Broker, &name, asked, dry_run.mode())? {
         return Err(error_reason(refused.error_code, refused.error_message.as_deref()));
     }
     // Only durations and sizes are repeated: other values may be passwords.
@@ -166,7 +165,7 @@ pub(crate) fn settings_of_a_broker(access: &ClusterAccess) -> Option<BTreeMap<St
     let mut nodes = brokers(access, &[]).ok()?;
     let found = nodes.iter_mut().filter(|node| !node.is_fenced).find_map(|node| {
         let id = node.id.to_string();
-        settings(node.client().ok()?, Kind::Broker, &id).ok()
+        Admin::new(node.client().ok()?).settings(Kind::Broker, &id).ok()
     })?;
     Some(found.iter().map(|one| (one.name.to_string(), one.value.as_deref().map(str::to_owned))).collect())
 }
@@ -175,7 +174,7 @@ pub(crate) fn settings_of_a_broker(access: &ClusterAccess) -> Option<BTreeMap<St
 fn note_own_values(nodes: &mut [NodeClient], keys: &[&str]) {
     for node in nodes {
         let id = node.id;
-        let found = node.client().and_then(|client| settings(client, Kind::Broker, &id.to_string()));
+        let found = node.client().and_then(|client| Admin::new(client).settings(Kind::Broker, &id.to_string()));
         for own in found.iter().flatten().filter(|one| one.config_source == Source::DynamicBroker.wire()) {
             if let Some(key) = keys.iter().find(|key| **key == own.name.as_str()) {
                 note(format_args!(
@@ -191,7 +190,7 @@ fn list(nodes: &mut [NodeClient], keys: &[String], all: bool, as_json: bool) -> 
     let (mut objects, mut rows, mut problems) = (Vec::new(), Vec::new(), Vec::new());
     for node in &mut *nodes {
         let (id, name) = (node.id, node.id.to_string());
-        let mut found = match node.client().and_then(|client| settings(client, Kind::Broker, &name)) {
+        let mut found = match node.client().and_then(|client| Admin::new(client).settings(Kind::Broker, &name)) {
             Ok(found) => found,
             Err(why) => {
                 problems.push(format!("broker {id}: {why}"));

@@ -3,10 +3,10 @@
 mod renew;
 
 use crate::dry_run::DryRun;
-use crate::kafka::repeated;
 use crate::log::data_dir::sync_dir;
 use crate::units::{DAY_MS, milliseconds};
 use clap::Subcommand;
+use coreline_client::repeated;
 use coreline_config::Endpoint;
 use coreline_security::certificate_authority::Authority;
 use serde_json::{Value, json};

@@ -9,23 +9,19 @@ mod usage;
 use super::CommonArgs;
 use super::terminal::note;
 use crate::dry_run::{DryRun, check_writable};
-use crate::kafka::configs::{Kind, cleanup_policy, described, is_set_on_entity, key_and_value};
-use crate::kafka::repeated;
 use crate::table::{joined, lines};
 use crate::units::setting;
-use coreline_client::Trouble;
 use coreline_client::advice::{FOR_SINGLE_REPLICA, can_replicate};
 use coreline_client::groups::{Groups, TopicPartition};
 use coreline_client::in_words::{not_found, not_hosted, printable};
 use coreline_client::leaders::Leaders;
-use coreline_client::reassignments::{Reassignments, visible_reassignments};
-use coreline_client::settings::{TOPIC, change_settings};
-use coreline_client::topic_changes::{
-    END, Mode, add_partitions, check, create_topics, delete_records, delete_topics, refusal,
-};
+use coreline_client::reassignments::Reassignments;
+use coreline_client::settings::{Kind, is_set_on_entity, key_and_value};
+use coreline_client::topic_changes::{END, Mode, check, delete_records, refusal};
 use coreline_client::topic_name;
 use coreline_client::topic_partitions::{PARTITIONS_MAX, describe_topics};
 use coreline_client::topic_use::Use;
+use coreline_client::{Admin, Trouble, repeated};
 use coreline_config::deletion::{is_protected, protected_message};
 use coreline_connection::{Client, OffsetSpec};
 use coreline_desired_state::state::is_transient;
@@ -273,8 +269,7 @@ pub(super) fn create(
     mode: Mode,
 ) -> Result<Changes, String> {
     let settings = config.iter().map(|one| setting(one)).collect::<Result<Vec<_>, _>>()?;
-    let created = create_topics(
-        client,
+    let created = Admin::new(client).create_equal_topics(
         names,
         (partitions, replicas),
         settings.iter().map(|(key, value)| (*key, value.as_str())),
@@ -360,7 +355,7 @@ fn list(client: &mut Client, common: &CommonArgs, unused_ms: Option<i64>) -> Res
 
 /// Returns the settings that were set on this topic, and not inherited.
 fn own_settings(client: &mut Client, name: &str) -> Result<BTreeMap<String, String>, String> {
-    let found = described(client, Kind::Topic, name)?;
+    let found = Admin::new(client).describe_resource(Kind::Topic, name)?;
     check(name, found.error_code, found.error_message.as_ref())?;
     let own = found.configs.iter().filter(|one| is_set_on_entity(Kind::Topic, name, one.config_source));
     Ok(own.map(key_and_value).collect())
@@ -377,7 +372,7 @@ struct Details {
 impl Details {
     /// Asks a broker. Older ones know less.
     fn ask(client: &mut Client, names: &[String]) -> Result<Self, String> {
-        let mut details = Self { going_on: visible_reassignments(client)?, ..Self::default() };
+        let mut details = Self { going_on: Admin::new(client).visible_reassignments()?, ..Self::default() };
         if client.version_of::<DescribeTopicPartitionsRequest>().is_ok() {
             for topic in describe_topics(client, names, PARTITIONS_MAX)? {
                 let name = topic.name.map(|name| name.0.to_string()).unwrap_or_default();
@@ -465,9 +460,8 @@ fn alter(
         return Err("expected --partitions, --replication-factor, --config or --delete-config".to_owned());
     }
     if !changes.is_empty()
-        && let Some(wrong) = change_settings(
-            client,
-            TOPIC,
+        && let Some(wrong) = Admin::new(client).change_settings(
+            Kind::Topic,
             name,
             changes.iter().map(|(key, value)| (*key, value.as_deref())),
             dry_run.mode(),
@@ -476,7 +470,7 @@ fn alter(
         return Err(refusal(name, wrong.error_code, wrong.error_message.as_ref()));
     }
     if let Some(count) = partitions {
-        add_partitions(client, name, count, dry_run.mode())?;
+        Admin::new(client).add_partitions(name, count, dry_run.mode())?;
     }
     replicas.map_or(Ok(()), |factor| change_replication_factor(client, name, factor, dry_run))
 }
@@ -515,7 +509,7 @@ fn check_unprotected(client: &mut Client, name: &str) -> Result<(), String> {
 /// Refuses a topic whose records the broker would not delete.
 fn check_deletable(mut client: Client, name: &str) -> Result<(), String> {
     check_unprotected(&mut client, name)?;
-    match cleanup_policy(&mut client, name) {
+    match Admin::new(&mut client).cleanup_policy(name) {
         Ok(policy) if policy.contains("compact") && !policy.contains("delete") => {
             return Err(refusal(
                 name,
@@ -563,7 +557,7 @@ fn delete(client: &mut Client, names: &[String], if_exists: bool, dry_run: DryRu
         names.iter().try_for_each(|name| check_unprotected(client, name))?;
         found.into_iter().map(|topic| (topic.name, topic.error_code, None)).collect()
     } else {
-        let results = delete_topics(client, names)?;
+        let results = Admin::new(client).delete_topics(names)?;
         let deleted = results.iter().filter(|topic| topic.error_code == 0).map(|topic| TopicId(topic.topic_id));
         trash::note_kept(client, &deleted.collect());
         results.into_iter().map(|topic| (topic.name, topic.error_code, topic.error_message)).collect()

@@ -5,11 +5,11 @@ use super::table::{joined, table};
 use super::{CommonArgs, terminal};
 use crate::dry_run::DryRun;
 use crate::kafka::client_config::options_of_file;
-use coreline_client::check_code;
 use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_client::in_words::{counted, not_found, printable};
 use coreline_client::quorum::Quorum;
-use coreline_client::users::{self, Credentials, PASSWORD_BYTES_MAX, chosen, credentials, delete_credentials, users};
+use coreline_client::users::{Credentials, PASSWORD_BYTES_MAX, chosen};
+use coreline_client::{Admin, check_code};
 use coreline_connection::{Client, ConnectOptions};
 use coreline_formats::protocol::close_connections::{self, CloseConnectionsRequest};
 use coreline_formats::text::decode;
@@ -111,7 +111,7 @@ fn parse_iterations(text: &str) -> Result<NonZeroU32, String> {
 pub(crate) fn run(args: &UserArgs) -> Result<String, String> {
     let mut client = args.common.connect(TIMEOUT)?;
     let (name, done, mechanisms) = match &args.action {
-        Action::List => return Ok(listed(&users(&mut client, &[])?, args.common.json)),
+        Action::List => return Ok(listed(&Admin::new(&mut client).users(&[])?, args.common.json)),
         Action::Disconnect(asked) => return disconnect(&args.common, &mut client, asked),
         Action::Create(password) => (
             &password.name,
@@ -119,7 +119,7 @@ pub(crate) fn run(args: &UserArgs) -> Result<String, String> {
             set_password(&mut client, password, true)?,
         ),
         Action::SetPassword { password, create } => {
-            let is_new = *create && credentials(&mut client, &password.name)?.is_none();
+            let is_new = *create && Admin::new(&mut client).credentials(&password.name)?.is_none();
             let done = if is_new {
                 password.dry_run.words("Created", "Would create")
             } else {
@@ -128,12 +128,12 @@ pub(crate) fn run(args: &UserArgs) -> Result<String, String> {
             (&password.name, done, set_password(&mut client, password, is_new)?)
         }
         Action::Delete { name, mechanism, dry_run } => {
-            let known = credentials(&mut client, name)?.ok_or_else(|| unknown(name))?;
+            let known = Admin::new(&mut client).credentials(name)?.ok_or_else(|| unknown(name))?;
             let deleted = chosen(mechanism, &known);
             if let Some(hash) = deleted.iter().find(|hash| known.iter().all(|(known, _)| *known != Some(**hash))) {
                 return Err(format!("{} for user {}", not_found("credential", hash.name()), printable(name)));
             }
-            dry_run.or_else(|| delete_credentials(&mut client, name, &deleted))?;
+            dry_run.or_else(|| Admin::new(&mut client).delete_credentials(name, &deleted))?;
             (name, dry_run.words("Deleted", "Would delete"), deleted)
         }
     };
@@ -207,7 +207,7 @@ fn set_password(client: &mut Client, args: &PasswordArgs, is_new: bool) -> Resul
     if is_new && name.starts_with("User:") {
         return Err(format!("{name:?} is a principal: give the name of the user without User:"));
     }
-    let known = match (credentials(client, name)?, is_new) {
+    let known = match (Admin::new(client).credentials(name)?, is_new) {
         (Some(_), true) => return Err(format!("user {name:?} already exists; use 'coreline user set-password'")),
         (None, false) => return Err(unknown(name)),
         (known, _) => known.unwrap_or_default(),
@@ -217,7 +217,7 @@ fn set_password(client: &mut Client, args: &PasswordArgs, is_new: bool) -> Resul
     if !args.dry_run.is_on || args.password_file.is_some() {
         let password = read_password(args)?;
         args.dry_run
-            .or_else(|| users::set_password(client, name, &known, (&mechanisms, args.iterations), &password))?;
+            .or_else(|| Admin::new(client).set_password(name, &known, (&mechanisms, args.iterations), &password))?;
     }
     Ok(mechanisms)
 }

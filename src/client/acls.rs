@@ -1,10 +1,13 @@
 //! Lists, creates and deletes ACLs.
 
-use super::{Trouble, str_bytes};
-use coreline_connection::Client;
-use coreline_security::acl_binding::{Operation, Permission, ResourceKind};
+use super::{Admin, Trouble, str_bytes};
+use coreline_connection::ClientResult;
+use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind};
+use coreline_security::{Acl, Principal};
 use kafka_protocol::messages::create_acls_request::AclCreation;
+use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use kafka_protocol::messages::delete_acls_response::DeleteAclsFilterResult;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 use kafka_protocol::protocol::StrBytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -86,107 +89,151 @@ impl fmt::Display for Entry {
 /// ACLs by their resources.
 pub type Bindings = BTreeMap<Resource, BTreeSet<Entry>>;
 
-/// Returns the ACLs of some resources; of all if none is named.
-pub fn describe(client: &mut Client, wanted: &BTreeSet<Resource>, explain: Explain) -> Result<Bindings, Trouble> {
-    let all = DescribeAclsRequest::default()
-        .with_resource_type_filter(ANY)
-        .with_resource_name_filter(None)
-        .with_pattern_type_filter(ANY)
-        .with_principal_filter(None)
-        .with_host_filter(None)
-        .with_operation(ANY)
-        .with_permission_type(ANY);
-    let of = |resource: &Resource| {
-        all.clone()
-            .with_resource_type_filter(resource.kind)
-            .with_resource_name_filter(Some(str_bytes(&resource.name)))
-            .with_pattern_type_filter(resource.pattern)
-    };
-    let requests = if wanted.is_empty() { vec![all.clone()] } else { wanted.iter().map(of).collect() };
-    let mut found = Bindings::new();
-    for request in requests {
-        let response = client.call(&request)?;
-        if response.error_code != 0 {
-            return Err(Trouble::Refused(
-                response.error_code,
-                explain(response.error_code, response.error_message.as_deref()),
-            ));
-        }
-        for described in response.resources {
-            let name = described.resource_name.to_string();
-            let resource = Resource { kind: described.resource_type, name, pattern: described.pattern_type };
-            let entry = |acl: &kafka_protocol::messages::describe_acls_response::AclDescription| Entry {
-                principal: acl.principal.to_string(),
-                host: acl.host.to_string(),
-                operation: acl.operation,
-                permission: acl.permission_type,
-            };
-            found.entry(resource).or_default().extend(described.acls.iter().map(entry));
-        }
-    }
-    Ok(found)
-}
-
-/// Creates ACLs of one resource.
-pub fn create(
-    client: &mut Client,
-    resource: &Resource,
-    entries: &BTreeSet<Entry>,
-    explain: Explain,
-) -> Result<(), Trouble> {
-    let creation = |entry: &Entry| {
-        AclCreation::default()
-            .with_resource_type(resource.kind)
-            .with_resource_name(str_bytes(&resource.name))
-            .with_resource_pattern_type(resource.pattern)
-            .with_principal(str_bytes(&entry.principal))
-            .with_host(str_bytes(&entry.host))
-            .with_operation(entry.operation)
-            .with_permission_type(entry.permission)
-    };
-    let response = client.call(&CreateAclsRequest::default().with_creations(entries.iter().map(creation).collect()))?;
-    let refused = response.results.iter().find(|result| result.error_code != 0);
-    refused.map_or(Ok(()), |refused| {
-        Err(Trouble::Refused(refused.error_code, explain(refused.error_code, refused.error_message.as_deref())))
+/// Returns `None` for an ACL with a part that this version does not know.
+pub fn acl_of(resource: &Resource, entry: &Entry) -> Option<Acl> {
+    Some(Acl {
+        resource: ResourceKind::from_code(resource.kind)?,
+        pattern: PatternKind::from_code(resource.pattern)?,
+        name: resource.name.clone(),
+        principal: Principal::parse(&entry.principal)?,
+        host: entry.host.clone(),
+        operation: Operation::from_code(entry.operation)?,
+        permission: Permission::from_code(entry.permission)?,
     })
 }
 
-/// Deletes ACLs of the resources that `resource` selects; all of them if `entries` is empty. Returns those that existed.
-pub fn delete(
-    client: &mut Client,
-    resource: &Resource,
-    entries: &BTreeSet<Entry>,
-    explain: Explain,
-) -> Result<Vec<(Resource, Entry)>, Trouble> {
-    let filter = DeleteAclsFilter::default()
-        .with_resource_type_filter(resource.kind)
-        .with_resource_name_filter(Some(str_bytes(&resource.name)))
-        .with_pattern_type_filter(resource.pattern)
-        .with_operation(ANY)
-        .with_permission_type(ANY);
-    let of = |entry: &Entry| {
-        filter
-            .clone()
-            .with_principal_filter(Some(str_bytes(&entry.principal)))
-            .with_host_filter(Some(str_bytes(&entry.host)))
-            .with_operation(entry.operation)
-            .with_permission_type(entry.permission)
+pub fn acls_of(bindings: &Bindings) -> impl Iterator<Item = Acl> {
+    bindings.iter().flat_map(|(resource, entries)| entries.iter().filter_map(move |entry| acl_of(resource, entry)))
+}
+
+/// The inverse of [`acl_of`].
+pub fn binding_of(acl: &Acl) -> (Resource, Entry) {
+    let resource = Resource { kind: acl.resource.code(), name: acl.name.clone(), pattern: acl.pattern.code() };
+    let entry = Entry {
+        principal: acl.principal.to_string(),
+        host: acl.host.clone(),
+        operation: acl.operation.code(),
+        permission: acl.permission.code(),
     };
-    let all = || filter.clone().with_principal_filter(None).with_host_filter(None);
-    let filters = if entries.is_empty() { vec![all()] } else { entries.iter().map(of).collect() };
-    let check = |code, message: &Option<StrBytes>| {
-        if code == 0 { Ok(()) } else { Err(Trouble::Refused(code, explain(code, message.as_deref()))) }
-    };
-    let mut deleted = Vec::new();
-    for result in client.call(&DeleteAclsRequest::default().with_filters(filters))?.filter_results {
-        check(result.error_code, &result.error_message)?;
-        for acl in result.matching_acls {
-            check(acl.error_code, &acl.error_message)?;
-            let (name, principal, host) =
-                (acl.resource_name.to_string(), acl.principal.to_string(), acl.host.to_string());
-            let entry = Entry { principal, host, operation: acl.operation, permission: acl.permission_type };
-            deleted.push((Resource { kind: acl.resource_type, name, pattern: acl.pattern_type }, entry));
+    (resource, entry)
+}
+
+impl Admin<'_> {
+    /// Returns the ACLs of some resources; of all if none is named.
+    pub fn describe_acls(&mut self, wanted: &BTreeSet<Resource>, explain: Explain) -> Result<Bindings, Trouble> {
+        let all = DescribeAclsRequest::default()
+            .with_resource_type_filter(ANY)
+            .with_resource_name_filter(None)
+            .with_pattern_type_filter(ANY)
+            .with_principal_filter(None)
+            .with_host_filter(None)
+            .with_operation(ANY)
+            .with_permission_type(ANY);
+        let of = |resource: &Resource| {
+            all.clone()
+                .with_resource_type_filter(resource.kind)
+                .with_resource_name_filter(Some(str_bytes(&resource.name)))
+                .with_pattern_type_filter(resource.pattern)
+        };
+        let requests = if wanted.is_empty() { vec![all.clone()] } else { wanted.iter().map(of).collect() };
+        let mut found = Bindings::new();
+        for request in requests {
+            let response = self.client.call(&request)?;
+            if response.error_code != 0 {
+                return Err(Trouble::Refused(
+                    response.error_code,
+                    explain(response.error_code, response.error_message.as_deref()),
+                ));
+            }
+            for described in response.resources {
+                let name = described.resource_name.to_string();
+                let resource = Resource { kind: described.resource_type, name, pattern: described.pattern_type };
+                let entry = |acl: &kafka_protocol::messages::describe_acls_response::AclDescription| Entry {
+                    principal: acl.principal.to_string(),
+                    host: acl.host.to_string(),
+                    operation: acl.operation,
+                    permission: acl.permission_type,
+                };
+                found.entry(resource).or_default().extend(described.acls.iter().map(entry));
+            }
         }
+        Ok(found)
     }
-    Ok(deleted)
+
+    /// Creates ACLs in one request. Returns the result of each, in their order.
+    pub fn create_each_acl(&mut self, acls: &[(&Resource, &Entry)]) -> ClientResult<Vec<AclCreationResult>> {
+        let creations = acls.iter().map(|(resource, entry)| {
+            AclCreation::default()
+                .with_resource_type(resource.kind)
+                .with_resource_name(str_bytes(&resource.name))
+                .with_resource_pattern_type(resource.pattern)
+                .with_principal(str_bytes(&entry.principal))
+                .with_host(str_bytes(&entry.host))
+                .with_operation(entry.operation)
+                .with_permission_type(entry.permission)
+        });
+        Ok(self.client.call(&CreateAclsRequest::default().with_creations(creations.collect()))?.results)
+    }
+
+    /// Creates ACLs of one resource.
+    pub fn create_acls(
+        &mut self,
+        resource: &Resource,
+        entries: &BTreeSet<Entry>,
+        explain: Explain,
+    ) -> Result<(), Trouble> {
+        let acls: Vec<_> = entries.iter().map(|entry| (resource, entry)).collect();
+        let refused = self.create_each_acl(&acls)?.into_iter().find(|result| result.error_code != 0);
+        refused.map_or(Ok(()), |refused| {
+            Err(Trouble::Refused(refused.error_code, explain(refused.error_code, refused.error_message.as_deref())))
+        })
+    }
+
+    /// Deletes ACLs in one request; without an entry, all of the resources that a filter selects. Returns the result of each
+    /// filter, in their order.
+    pub fn delete_each_acl(
+        &mut self,
+        filters: &[(&Resource, Option<&Entry>)],
+    ) -> ClientResult<Vec<DeleteAclsFilterResult>> {
+        let filters = filters.iter().map(|&(resource, entry)| {
+            DeleteAclsFilter::default()
+                .with_resource_type_filter(resource.kind)
+                .with_resource_name_filter(Some(str_bytes(&resource.name)))
+                .with_pattern_type_filter(resource.pattern)
+                .with_principal_filter(entry.map(|entry| str_bytes(&entry.principal)))
+                .with_host_filter(entry.map(|entry| str_bytes(&entry.host)))
+                .with_operation(entry.map_or(ANY, |entry| entry.operation))
+                .with_permission_type(entry.map_or(ANY, |entry| entry.permission))
+        });
+        Ok(self.client.call(&DeleteAclsRequest::default().with_filters(filters.collect()))?.filter_results)
+    }
+
+    /// Deletes ACLs of the resources that `resource` selects; all of them if `entries` is empty. Returns those that existed.
+    pub fn delete_acls(
+        &mut self,
+        resource: &Resource,
+        entries: &BTreeSet<Entry>,
+        explain: Explain,
+    ) -> Result<Vec<(Resource, Entry)>, Trouble> {
+        let filters = if entries.is_empty() {
+            vec![(resource, None)]
+        } else {
+            entries.iter().map(|entry| (resource, Some(entry))).collect()
+        };
+        let check = |code, message: &Option<StrBytes>| {
+            if code == 0 { Ok(()) } else { Err(Trouble::Refused(code, explain(code, message.as_deref()))) }
+        };
+        let mut deleted = Vec::new();
+        for result in self.delete_each_acl(&filters)? {
+            check(result.error_code, &result.error_message)?;
+            for acl in result.matching_acls {
+                check(acl.error_code, &acl.error_message)?;
+                let (name, principal, host) =
+                    (acl.resource_name.to_string(), acl.principal.to_string(), acl.host.to_string());
+                let entry = Entry { principal, host, operation: acl.operation, permission: acl.permission_type };
+                deleted.push((Resource { kind: acl.resource_type, name, pattern: acl.pattern_type }, entry));
+            }
+        }
+        Ok(deleted)
+    }
 }

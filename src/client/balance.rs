@@ -2,8 +2,7 @@
 
 use super::each_node::NodeClient;
 use super::in_words::{bytes, counted};
-use super::status::describe as describe_cluster;
-use super::{ClusterAccess, Trouble, check_coreline};
+use super::{Admin, ClusterAccess, Trouble, check_coreline};
 use coreline_connection::{Client, host_port};
 use coreline_formats::protocol::balance::{
     Action, AlterBalanceRequest, DescribeBalanceRequest, DescribeBalanceResponse, MoveRow, Moves, Scope,
@@ -22,7 +21,7 @@ impl Balancer {
     /// Finds the brokers. The one that runs the balancer is asked if possible, because it
     /// knows which partitions have just moved.
     pub fn connect(access: &ClusterAccess) -> Result<Self, String> {
-        let mut all = describe_cluster(&mut Client::connect(&access.servers, &access.options)?)?.brokers;
+        let mut all = Admin::new(&mut Client::connect(&access.servers, &access.options)?).describe_brokers()?.brokers;
         all.sort_by_key(|broker| (broker.is_fenced, broker.broker_id.0));
         let nodes =
             all.iter().map(|b| NodeClient::new(b.broker_id.0, host_port(&b.host, b.port), access.options.clone()));

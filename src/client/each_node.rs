@@ -1,7 +1,6 @@
 //! Asks several nodes at the same time, with requests that older versions of Coreline do not know.
 
-use super::ClusterAccess;
-use super::status::describe;
+use super::{Admin, ClusterAccess};
 use coreline_connection::{Client, ClientError, ConnectOptions, host_port};
 use coreline_formats::protocol::describe_health::{DescribeHealthRequest, ProblemRow, WARNING};
 use coreline_formats::protocol::describe_node::DescribeNodeRequest;
@@ -82,7 +81,7 @@ impl NodeClient {
 /// Returns the brokers of a cluster in the order of their ids, including the fenced ones; only those in `only` unless that
 /// is empty.
 pub fn brokers(access: &ClusterAccess, only: &[i32]) -> Result<Vec<NodeClient>, String> {
-    let all = describe(&mut Client::connect(&access.servers, &access.options)?)?.brokers;
+    let all = Admin::new(&mut Client::connect(&access.servers, &access.options)?).describe_brokers()?.brokers;
     let node = |broker: &DescribeClusterBroker| NodeClient {
         is_fenced: broker.is_fenced,
         ..NodeClient::new(broker.broker_id.0, host_port(&broker.host, broker.port), access.options.clone())

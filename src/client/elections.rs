@@ -1,7 +1,7 @@
 //! Leader elections on request (KIP-460).
 
-use super::topic_name;
-use coreline_connection::{Client, ClientResult};
+use super::{Admin, topic_name};
+use coreline_connection::ClientResult;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,18 +29,20 @@ impl ElectionType {
 /// Partitions by topic.
 pub type Partitions = BTreeMap<String, BTreeSet<i32>>;
 
-/// Elects leaders for these partitions; with `None`, for all that need an election.
-pub fn elect_leaders(
-    client: &mut Client,
-    election: ElectionType,
-    partitions: Option<Partitions>,
-) -> ClientResult<ElectLeadersResponse> {
-    let topic = |(name, partitions): (String, BTreeSet<i32>)| {
-        TopicPartitions::default().with_topic(topic_name(&name)).with_partitions(partitions.into_iter().collect())
-    };
-    let request = ElectLeadersRequest::default()
-        .with_election_type(election as i8)
-        .with_topic_partitions(partitions.map(|partitions| partitions.into_iter().map(topic).collect()))
-        .with_timeout_ms(ELECTED_WITHIN_MS);
-    client.call(&request)
+impl Admin<'_> {
+    /// Elects leaders for these partitions; with `None`, for all that need an election.
+    pub fn elect_leaders(
+        &mut self,
+        election: ElectionType,
+        partitions: Option<Partitions>,
+    ) -> ClientResult<ElectLeadersResponse> {
+        let topic = |(name, partitions): (String, BTreeSet<i32>)| {
+            TopicPartitions::default().with_topic(topic_name(&name)).with_partitions(partitions.into_iter().collect())
+        };
+        let request = ElectLeadersRequest::default()
+            .with_election_type(election as i8)
+            .with_topic_partitions(partitions.map(|partitions| partitions.into_iter().map(topic).collect()))
+            .with_timeout_ms(ELECTED_WITHIN_MS);
+        self.client.call(&request)
+    }
 }

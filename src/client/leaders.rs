@@ -3,10 +3,10 @@
 
 use super::groups::TopicPartition;
 use super::in_words::not_hosted;
-use super::{RETRY, Trouble, error_reason, str_bytes};
+use super::{Admin, RETRY, Trouble, error_reason};
 use coreline_connection::{Cause, Client, ClientError, ClientResult, Cluster, ConnectOptions, retry};
 use coreline_formats::error_code::ErrorCode;
-use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use kafka_protocol::messages::ApiVersionsResponse;
 use regex::Regex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -108,10 +108,7 @@ impl Leaders {
 
     /// Requests the versions and the feature levels that the cluster has now.
     pub fn features(&mut self) -> ClientResult<ApiVersionsResponse> {
-        let request = ApiVersionsRequest::default()
-            .with_client_software_name(str_bytes("coreline"))
-            .with_client_software_version(str_bytes(env!("CARGO_PKG_VERSION")));
-        self.call_any(|client| client.call(&request))
+        self.call_any(|client| Admin::new(client).api_versions())
     }
 
     /// Makes the broker create a missing topic if `auto.create.topics.enable` is set.

@@ -3,6 +3,10 @@
 //!
 //! | module | job |
 //! | --- | --- |
+//! | `admin` | [`Admin`], which builds the administrative requests |
+//! | `nodes` | list and unregister the nodes of a cluster |
+//! | `features`, `release_versions` | describe and change feature levels; the levels of Kafka's releases |
+//! | `log_dirs`, `broker_disks` | describe log directories and move replicas between them; the disks of one broker |
 //! | `coordinators` | find and call the coordinators of groups or transactions |
 //! | `groups` | list, describe and change groups and their offsets |
 //! | `offset_reset` | plan new offsets for a group |
@@ -14,11 +18,11 @@
 //! | `topic_use`, `lateness` | who uses topics; how late groups are |
 //! | `trash`, `last_backup` | the deleted topics; the backups |
 //! | `running_groups` | the groups that a topic would mislead if it came back |
-//! | `settings` | change settings of topics and brokers |
-//! | `users`, `acls`, `quotas` | SCRAM credentials, ACLs and client quotas |
+//! | `settings` | describe and change settings of topics and brokers |
+//! | `users`, `acls`, `quotas`, `tokens` | SCRAM credentials, ACLs, client quotas and delegation tokens |
 //! | `audit` | search the audit log |
 //! | `elections` | elect the leaders of partitions |
-//! | `reassignments` | list the partitions that get other replicas, and change them |
+//! | `reassignments` | list the partitions that get other replicas; plan, start and throttle such changes |
 //! | `balance` | give the balancer tasks, and ask what it is doing |
 //! | `quorum` | describe the metadata quorum and change its voters |
 //! | `leaders` | find and call the leaders of partitions; the connections to all brokers |
@@ -46,15 +50,18 @@
 #![allow(missing_docs)]
 
 pub mod acls;
+mod admin;
 pub mod advice;
 pub mod audit;
 pub mod balance;
+pub mod broker_disks;
 mod broker_threads;
 mod coordinators;
 pub mod core_advice;
 mod differing_defaults;
 pub mod each_node;
 pub mod elections;
+pub mod features;
 pub mod fetched_records;
 pub mod group_member;
 pub mod group_reader;
@@ -63,9 +70,11 @@ pub mod in_words;
 pub mod last_backup;
 pub mod lateness;
 pub mod leaders;
+pub mod log_dirs;
 pub mod manual_sections;
 pub mod mirrors;
 pub mod missing_replicas;
+pub mod nodes;
 pub mod offset_reset;
 #[cfg(test)]
 mod old_kafka;
@@ -80,11 +89,13 @@ mod record_batch;
 pub mod record_json;
 pub mod record_reader;
 pub mod record_sender;
+pub mod release_versions;
 pub mod removed_brokers;
 pub mod running_groups;
 pub mod settings;
 pub mod slow_requests;
 pub mod status;
+pub mod tokens;
 pub mod topic_changes;
 pub mod topic_partitions;
 pub mod topic_use;
@@ -94,6 +105,7 @@ pub mod transactions;
 pub mod trash;
 pub mod users;
 
+pub use admin::Admin;
 pub use coordinators::Silent;
 
 pub use coreline_connection::topic_name;
@@ -102,7 +114,7 @@ use coreline_connection::{Client, ClientError, ConnectOptions};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::describe_node::DescribeNodeRequest;
 use kafka_protocol::protocol::{Request, StrBytes};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -268,6 +280,17 @@ pub fn grouped<K: Ord, V>(values: impl IntoIterator<Item = (K, V)>) -> BTreeMap<
     let mut groups = BTreeMap::<K, Vec<V>>::new();
     values.into_iter().for_each(|(key, value)| groups.entry(key).or_default().push(value));
     groups
+}
+
+/// Returns the items that occur more than once, each once.
+pub fn repeated(items: impl Iterator<Item = String>) -> Vec<String> {
+    let (mut seen, mut twice) = (BTreeSet::new(), BTreeSet::new());
+    for item in items {
+        if !seen.insert(item.clone()) {
+            twice.insert(item);
+        }
+    }
+    twice.into_iter().collect()
 }
 
 pub fn str_bytes(text: &str) -> StrBytes {

@@ -2,11 +2,9 @@
 
 use super::groups::{PARTITIONS_MAX, TopicPartition};
 use super::leaders::{Leaders, trouble};
-use super::{Trouble, grouped, topic_name};
+use super::{Admin, Trouble, grouped};
 use coreline_config::tiering::REMOTE_SIZE_TAG;
 use coreline_connection::{Client, ClientResult, OffsetSpec};
-use kafka_protocol::messages::DescribeLogDirsRequest;
-use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use std::collections::BTreeMap;
 
 /// What leaders have told of partitions.
@@ -53,12 +51,10 @@ impl Leaders {
     /// Looks up the size of each partition's log at its leader.
     pub fn sizes(&mut self, partitions: &[TopicPartition]) -> Lookup<Size> {
         self.look_up(partitions, |client, topics| {
-            let topic = |(name, indexes): (&&str, &Vec<i32>)| {
-                DescribableLogDirTopic::default().with_topic(topic_name(name)).with_partitions(indexes.clone())
-            };
-            let request = DescribeLogDirsRequest::default().with_topics(Some(topics.iter().map(topic).collect()));
+            let topics = topics.iter().map(|(name, indexes)| (*name, indexes.clone())).collect();
+            let response = Admin::new(client).describe_log_dirs(Some(topics))?;
             let mut found = BTreeMap::new();
-            for topic in client.call(&request)?.results.iter().flat_map(|directory| &directory.topics) {
+            for topic in response.results.iter().flat_map(|directory| &directory.topics) {
                 // A replica that is moving to another disk is listed on both.
                 for one in topic.partitions.iter().filter(|partition| !partition.is_future_key) {
                     let remote = one.unknown_tagged_fields.get(&REMOTE_SIZE_TAG).and_then(|field| field.first_chunk());
@@ -110,6 +106,7 @@ impl Leaders {
 mod tests {
     use super::*;
     use crate::old_kafka::answer;
+    use crate::topic_name;
     use bytes::Bytes;
     use coreline_connection::{Cluster, ConnectOptions, Node, Route, Topic};
     use coreline_formats::error_code::ErrorCode;

@@ -15,9 +15,9 @@
 use super::groups::{PARTITIONS_MAX, TopicPartition};
 use super::leaders::{Leaders, may_find_leader};
 use super::missing_replicas::{MissingReplicas, not_in_sync};
-use super::reassignments::{Reassignments, visible_reassignments};
+use super::reassignments::Reassignments;
 use super::status::Tell;
-use super::{RETRY, error_reason, grouped};
+use super::{Admin, RETRY, error_reason, grouped};
 use coreline_connection::{Client, OffsetSpec, Topic};
 use coreline_formats::error_code::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,7 +56,7 @@ impl Brokers for Connections<'_> {
     }
 
     fn reassignments(&mut self) -> Reassignments {
-        self.admin.as_mut().and_then(|client| visible_reassignments(client).ok()).unwrap_or_default()
+        self.admin.as_mut().and_then(|client| Admin::new(client).visible_reassignments().ok()).unwrap_or_default()
     }
 
     fn end_offsets(&mut self, leader: i32, partitions: &BTreeMap<&str, Vec<i32>>) -> Result<Offsets, String> {

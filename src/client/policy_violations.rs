@@ -1,18 +1,15 @@
 //! Finds the existing topics that violate a [policy], for `coreline status`. They do not make a cluster
 //! unhealthy: a policy refuses only what makes a topic worse.
 
-use super::error_reason;
 use super::in_words::counted;
-use super::settings::{BROKER, TOPIC};
+use super::settings::{Extra, Kind};
 use super::status::Broker;
-use super::str_bytes;
+use super::{Admin, error_reason};
 use coreline_cluster::controller::commands::PolicyCheck;
 use coreline_config::Source;
 use coreline_config::policy::{self, Policy, Settings, Shape};
 use coreline_connection::{Client, ConnectOptions, Topic};
 use coreline_formats::error_code::ErrorCode;
-use kafka_protocol::messages::DescribeConfigsRequest;
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,8 +42,7 @@ impl PolicyViolations {
 
     fn check_all(&mut self, address: &str, options: &ConnectOptions) -> Result<(), String> {
         let mut client = Client::connect(address, options)?;
-        let defaults = DescribeConfigsResource::default().with_resource_type(BROKER).with_configuration_keys(None);
-        let described = client.call(&DescribeConfigsRequest::default().with_resources(vec![defaults]))?.results;
+        let described = Admin::new(&mut client).describe_configs(Kind::Broker, &[""], None, Extra::Nothing)?;
         let (_, cluster) = settings_of(described.first().ok_or("the response has no settings")?)?;
         let (policies, keys) = (policy::read(&cluster), policy::limited_keys(&cluster));
         self.policies = Some(policies.len());
@@ -59,15 +55,12 @@ impl PolicyViolations {
             topics.iter().for_each(|(name, topic)| self.check(&policies, (name.as_str(), topic), &Default::default()));
             return Ok(());
         }
-        let resource = |name: &&String| {
-            let resource = DescribeConfigsResource::default().with_resource_type(TOPIC);
-            let keys = keys.iter().map(|key| str_bytes(key)).collect();
-            resource.with_resource_name(str_bytes(name)).with_configuration_keys(Some(keys))
-        };
+        let keys = Vec::from_iter(keys);
         let mut result = Ok(());
         for names in Vec::from_iter(topics.keys()).chunks(TOPICS_PER_REQUEST) {
-            let request = DescribeConfigsRequest::default().with_resources(names.iter().map(resource).collect());
-            for described in client.call(&request)?.results {
+            for described in
+                Admin::new(&mut client).describe_configs(Kind::Topic, names, Some(&keys), Extra::Nothing)?
+            {
                 let name = described.resource_name.as_str();
                 let is_deleted = described.error_code == ErrorCode::UnknownTopicOrPartition.code();
                 let Some(topic) = topics.get(name).filter(|_| !is_deleted) else { continue };

@@ -3,15 +3,13 @@
 //! A point passes only on evidence: a broker that does not tell its settings fails the check.
 
 use super::each_node::{NodeClient, on_each};
-use super::settings::{BROKER, TOPIC};
+use super::settings::{Extra, Kind};
 use super::status::Status;
-use super::{ClusterAccess, check_code, grouped, str_bytes};
+use super::{Admin, ClusterAccess, check_code, grouped};
 use coreline_cluster::controller::object_store::production_of;
 use coreline_config::{AUTHORIZER_KEY, Source, backup, deletion, racks, tiering};
 use coreline_connection::Client;
 use coreline_security::{certificate_expiry, keyring};
-use kafka_protocol::messages::DescribeConfigsRequest;
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -114,20 +112,16 @@ struct Facts {
     failures: Vec<String>,
 }
 
-fn describe(client: &mut Client, kind: i8, names: &[String]) -> Result<Vec<(String, Settings)>, String> {
-    let keys = (kind == TOPIC).then(|| DURABLE.iter().map(|(key, ..)| str_bytes(key)).collect::<Vec<_>>());
-    let resource = |name: &String| {
-        let resource = DescribeConfigsResource::default().with_resource_type(kind).with_resource_name(str_bytes(name));
-        resource.with_configuration_keys(keys.clone())
-    };
-    let response =
-        client.call(&DescribeConfigsRequest::default().with_resources(names.iter().map(resource).collect()))?;
+fn describe(client: &mut Client, kind: Kind, names: &[String]) -> Result<Vec<(String, Settings)>, String> {
+    let durable = DURABLE.map(|(key, ..)| key);
+    let keys = (kind == Kind::Topic).then_some(&durable[..]);
+    let results = Admin::new(client).describe_configs(kind, names, keys, Extra::Nothing)?;
     let read = |result: DescribeConfigsResult| {
         let name = result.resource_name.to_string();
         check_code(result.error_code, result.error_message.as_ref()).map_err(|why| format!("{name}: {why}"))?;
         Ok((name, Settings(result.configs)))
     };
-    response.results.into_iter().map(read).collect()
+    results.into_iter().map(read).collect()
 }
 
 impl Facts {
@@ -141,7 +135,7 @@ impl Facts {
             .collect();
         let responses = on_each(&mut nodes, |node| {
             let name = [node.id.to_string()];
-            describe(node.client()?, BROKER, &name)?.pop().ok_or_else(|| "the response is empty".to_owned())
+            describe(node.client()?, Kind::Broker, &name)?.pop().ok_or_else(|| "the response is empty".to_owned())
         });
         for (node, response) in nodes.iter().zip(responses) {
             match response {
@@ -163,7 +157,7 @@ impl Facts {
         let names: Vec<String> =
             topics.into_iter().filter(|(_, topic)| !topic.internal).map(|(name, _)| name).collect();
         for some in names.chunks(TOPICS_PER_REQUEST) {
-            self.topics.extend(describe(&mut client, TOPIC, some)?);
+            self.topics.extend(describe(&mut client, Kind::Topic, some)?);
         }
         Ok(())
     }

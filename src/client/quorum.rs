@@ -1,7 +1,8 @@
 //! Describes the metadata quorum and changes its voters, for `coreline quorum`, `coreline status` and
 //! `kafka-metadata-quorum`.
 
-use super::{RETRY, check_code, str_bytes, topic_name};
+use super::nodes::Listing;
+use super::{Admin, RETRY, check_code, str_bytes, topic_name};
 use coreline_cluster::controller::NamedAddress;
 use coreline_config::Endpoint;
 use coreline_connection::{Client, ConnectOptions, host_port};
@@ -9,14 +10,11 @@ use kafka_protocol::messages::add_raft_voter_request::Listener;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::describe_quorum_response::{Node, ReplicaState};
 use kafka_protocol::messages::{
-    AddRaftVoterRequest, DescribeClusterRequest, DescribeClusterResponse, DescribeQuorumRequest,
-    DescribeQuorumResponse, RemoveRaftVoterRequest,
+    AddRaftVoterRequest, DescribeQuorumRequest, DescribeQuorumResponse, RemoveRaftVoterRequest,
 };
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-/// The endpoint type of controllers in DescribeCluster.
-const CONTROLLERS: i8 = 2;
 /// A voter that its leader has not heard of for so long does not answer. Others are heard at least twice a second.
 const SILENT_AFTER_MS: i64 = 3000;
 /// How often to ask again about a voter that seems not to answer.
@@ -185,37 +183,34 @@ pub fn objection_to_voters(count_after: usize) -> Option<&'static str> {
     )
 }
 
-/// Gives a controller a vote, and waits until the change is complete. Returns what the controllers say about it, if
-/// they say anything.
-pub fn add_voter(client: &mut Client, voter: &NewVoter) -> Result<Option<String>, String> {
-    let listener = |l: &NamedAddress| {
-        Listener::default().with_name(str_bytes(&l.name)).with_host(str_bytes(&l.host)).with_port(l.port)
-    };
-    let request = AddRaftVoterRequest::default()
-        .with_cluster_id(None)
-        .with_timeout_ms(CHANGE_TIMEOUT_MS)
-        .with_voter_id(voter.id)
-        .with_voter_directory_id(voter.directory)
-        .with_listeners(voter.listeners.iter().map(listener).collect());
-    let response = client.call(&request)?;
-    check_code(response.error_code, response.error_message.as_ref())?;
-    Ok(response.error_message.map(|message| message.to_string()).filter(|message| !message.is_empty()))
-}
+impl Admin<'_> {
+    /// Gives a controller a vote, and waits until the change is complete. Returns what the controllers say about it, if
+    /// they say anything.
+    pub fn add_voter(&mut self, voter: &NewVoter) -> Result<Option<String>, String> {
+        let listener = |l: &NamedAddress| {
+            Listener::default().with_name(str_bytes(&l.name)).with_host(str_bytes(&l.host)).with_port(l.port)
+        };
+        let request = AddRaftVoterRequest::default()
+            .with_cluster_id(None)
+            .with_timeout_ms(CHANGE_TIMEOUT_MS)
+            .with_voter_id(voter.id)
+            .with_voter_directory_id(voter.directory)
+            .with_listeners(voter.listeners.iter().map(listener).collect());
+        let response = self.client.call(&request)?;
+        check_code(response.error_code, response.error_message.as_ref())?;
+        Ok(response.error_message.map(|message| message.to_string()).filter(|message| !message.is_empty()))
+    }
 
-/// Takes the vote from a controller, and waits until the change is complete. Returns what [`add_voter`] does.
-pub fn remove_voter(client: &mut Client, id: i32, directory: Uuid) -> Result<Option<String>, String> {
-    let request =
-        RemoveRaftVoterRequest::default().with_cluster_id(None).with_voter_id(id).with_voter_directory_id(directory);
-    let response = client.call(&request)?;
-    check_code(response.error_code, response.error_message.as_ref())?;
-    Ok(response.error_message.map(|message| message.to_string()).filter(|message| !message.is_empty()))
-}
-
-/// Asks a controller for all controllers, and who is active.
-pub fn describe_controllers(client: &mut Client) -> Result<DescribeClusterResponse, String> {
-    let response = client.call(&DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS))?;
-    check_code(response.error_code, response.error_message.as_ref())?;
-    Ok(response)
+    /// Takes the vote from a controller, and waits until the change is complete. Returns what [`Self::add_voter`] does.
+    pub fn remove_voter(&mut self, id: i32, directory: Uuid) -> Result<Option<String>, String> {
+        let request = RemoveRaftVoterRequest::default()
+            .with_cluster_id(None)
+            .with_voter_id(id)
+            .with_voter_directory_id(directory);
+        let response = self.client.call(&request)?;
+        check_code(response.error_code, response.error_message.as_ref())?;
+        Ok(response.error_message.map(|message| message.to_string()).filter(|message| !message.is_empty()))
+    }
 }
 
 /// Connects a tool to the first of `brokers` that answers. If there are `controllers`, it connects to the active one
@@ -234,7 +229,7 @@ pub fn connect_to_any(
 
 fn connect_to_controller(controllers: &str, options: &ConnectOptions) -> Result<Client, String> {
     let mut client = Client::connect(controllers, options)?;
-    let described = describe_controllers(&mut client)?;
+    let described = Admin::new(&mut client).describe_nodes(Listing::Controllers)?;
     let active = described.brokers.iter().find(|node| node.broker_id == described.controller_id);
     // Without one, the controller waits for the end of the election.
     let Some(active) = active else { return Ok(client) };

@@ -1,12 +1,43 @@
-//! Parses and changes client quotas.
+//! Parses, describes and changes client quotas.
 
 use super::in_words::parse_bytes;
 use super::topic_changes::Mode;
-use super::{Trouble, check_code, str_bytes};
-use coreline_connection::Client;
+use super::{Admin, Trouble, check_code, str_bytes};
+use coreline_connection::ClientResult;
 use coreline_security::quota::QuotaKey;
-use kafka_protocol::messages::AlterClientQuotasRequest;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use kafka_protocol::messages::alter_client_quotas_response::EntryData as Altered;
+use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
+use kafka_protocol::messages::describe_client_quotas_response::EntryData as Described;
+use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
+use std::collections::BTreeMap;
+
+/// The types of the parts of an entity, as the protocol names them.
+pub const USER: &str = "user";
+pub const CLIENT_ID: &str = "client-id";
+pub const IP: &str = "ip";
+
+/// How DescribeClientQuotas compares a part of an entity: its name, the default, or any.
+const EXACT: i8 = 0;
+const DEFAULT: i8 = 1;
+const SPECIFIED: i8 = 2;
+
+/// Selects entities. The first name is for the first type; types without a name stand for all of their entities. The empty
+/// name stands for the default.
+#[derive(Clone, Debug, Default)]
+pub struct QuotaFilter {
+    pub types: Vec<&'static str>,
+    pub names: Vec<String>,
+}
+
+/// The changes of one entity.
+#[derive(Clone, Debug)]
+pub struct QuotaChange<'a> {
+    /// The type and the name of each part; no name for the default.
+    pub entity: Vec<(&'a str, Option<&'a str>)>,
+    /// The new values; `None` deletes a quota.
+    pub quotas: Vec<(&'a str, Option<f64>)>,
+}
 
 /// Parses the name of a quota.
 pub fn parse_key(text: &str) -> Result<QuotaKey, String> {
@@ -24,26 +55,86 @@ pub fn parse_quota(text: &str) -> Result<(QuotaKey, f64), String> {
     Ok((key, value.filter(|value| value.is_finite() && *value > 0.0).ok_or_else(|| format!("expected {expected}"))?))
 }
 
-/// Sets quotas of one entity; `None` deletes one. Each part of the entity has its type, such as `client-id`, and its name,
-/// which is empty for the default.
-pub fn change_quotas<'a>(
-    client: &mut Client,
-    entity: impl Iterator<Item = (&'a str, &'a str)>,
-    changes: &[(&str, Option<f64>)],
-    mode: Mode,
-) -> Result<(), Trouble> {
-    let part = |(kind, name): (&str, &str)| {
-        let name = Some(str_bytes(name)).filter(|name| !name.is_empty());
-        EntityData::default().with_entity_type(str_bytes(kind)).with_entity_name(name)
-    };
-    let change = |(key, value): &(&str, Option<f64>)| {
-        OpData::default().with_key(str_bytes(key)).with_value(value.unwrap_or_default()).with_remove(value.is_none())
-    };
-    let entry =
-        EntryData::default().with_entity(entity.map(part).collect()).with_ops(changes.iter().map(change).collect());
-    let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
-    let response = client.call(&request.with_validate_only(mode == Mode::ValidateOnly))?;
-    response.entries.iter().try_for_each(|entry| check_code(entry.error_code, entry.error_message.as_ref()))
+impl Admin<'_> {
+    /// Returns the quotas of these entities. Unless `is_strict`, also those of entities that have further parts.
+    pub fn quotas_of(&mut self, filter: &QuotaFilter, is_strict: bool) -> Result<Vec<Described>, String> {
+        let names = filter.names.iter().map(Some).chain(std::iter::repeat(None));
+        let component = |(kind, name): (&&str, Option<&String>)| {
+            let (match_type, name) = match name.map(String::as_str) {
+                None => (SPECIFIED, None),
+                Some("") => (DEFAULT, None),
+                Some(name) => (EXACT, Some(str_bytes(name))),
+            };
+            ComponentData::default().with_entity_type(str_bytes(kind)).with_match_type(match_type).with_match(name)
+        };
+        let components = filter.types.iter().zip(names).map(component).collect();
+        let request = DescribeClientQuotasRequest::default().with_components(components).with_strict(is_strict);
+        let response = self.client.call(&request)?;
+        check_code(response.error_code, response.error_message.as_ref())?;
+        Ok(response.entries.unwrap_or_default())
+    }
+
+    /// Changes the quotas of several entities. Returns the result of each; Kafka returns them in another order.
+    pub fn alter_quotas(&mut self, changes: &[QuotaChange<'_>], mode: Mode) -> ClientResult<Vec<Altered>> {
+        let part = |&(kind, name): &(&str, Option<&str>)| {
+            EntityData::default().with_entity_type(str_bytes(kind)).with_entity_name(name.map(str_bytes))
+        };
+        let operation = |&(key, value): &(&str, Option<f64>)| {
+            OpData::default()
+                .with_key(str_bytes(key))
+                .with_value(value.unwrap_or_default())
+                .with_remove(value.is_none())
+        };
+        let entry = |change: &QuotaChange<'_>| {
+            EntryData::default()
+                .with_entity(change.entity.iter().map(part).collect())
+                .with_ops(change.quotas.iter().map(operation).collect())
+        };
+        let request = AlterClientQuotasRequest::default()
+            .with_entries(changes.iter().map(entry).collect())
+            .with_validate_only(mode == Mode::ValidateOnly);
+        Ok(self.client.call(&request)?.entries)
+    }
+
+    /// Sets quotas of one entity; `None` deletes one. Each part of the entity has its type, such as `client-id`, and its name,
+    /// which is empty for the default.
+    pub fn change_quotas<'a>(
+        &mut self,
+        entity: impl Iterator<Item = (&'a str, &'a str)>,
+        changes: &[(&str, Option<f64>)],
+        mode: Mode,
+    ) -> Result<(), Trouble> {
+        let entity: Vec<_> = entity.map(|(kind, name)| (kind, (!name.is_empty()).then_some(name))).collect();
+        let results = self.alter_quotas(&[QuotaChange { entity, quotas: changes.to_vec() }], mode)?;
+        results.iter().try_for_each(|result| check_code(result.error_code, result.error_message.as_ref()))
+    }
+
+    /// As [`Self::change_quotas`], with the values as text. Refuses to delete a quota that the entity does not have. The
+    /// messages are those of `kafka-configs`.
+    pub fn set_and_delete_quotas(
+        &mut self,
+        entity: &QuotaFilter,
+        set: &BTreeMap<String, String>,
+        delete: &[String],
+        mode: Mode,
+    ) -> Result<(), String> {
+        let known = self.quotas_of(entity, true)?;
+        let is_known =
+            |key: &&String| known.iter().flat_map(|entry| &entry.values).any(|value| value.key.as_str() == **key);
+        let unknown: Vec<&str> = delete.iter().filter(|key| !is_known(key)).map(String::as_str).collect();
+        if !unknown.is_empty() {
+            return Err(format!("Invalid config(s): {}", unknown.join(",")));
+        }
+        let mut ops = Vec::with_capacity(set.len() + delete.len());
+        for (key, text) in set {
+            let wrong = || format!("Cannot parse quota configuration value for {key}: {text}");
+            let value = text.trim().parse().map_err(|_| wrong())?;
+            ops.push((key.as_str(), Some(value)));
+        }
+        ops.extend(delete.iter().map(|key| (key.as_str(), None)));
+        let parts = entity.types.iter().zip(&entity.names).map(|(kind, name)| (*kind, name.as_str()));
+        Ok(self.change_quotas(parts, &ops, mode)?)
+    }
 }
 
 #[cfg(test)]

@@ -1,16 +1,28 @@
 //! Partitions that get other replicas (KIP-455).
+//!
+//! | module | job |
+//! | --- | --- |
+//! | `plan` | proposals, and the files with topics and replicas |
+//! | `brokers` | the brokers, and their settings |
+//! | `throttles` | how much brokers may send and receive for replicas that move |
+//! | `directories` | the data directories of replicas |
 
+pub mod brokers;
+pub mod directories;
+pub mod plan;
+pub mod throttles;
+
+use super::admin::TIMEOUT_MS;
 use super::groups::TopicPartition;
-use super::{check_code, error_message, topic_name};
-use coreline_connection::{Client, ClientResult};
+use super::{Admin, check_code, error_message, topic_name};
+use coreline_connection::{ClientResult, Topic};
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
-use std::collections::BTreeMap;
-
-const TIMEOUT_MS: i32 = 60_000;
+use plan::Replicas;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The replicas of a partition while they change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,20 +38,63 @@ pub struct Reassignment {
 /// The partitions whose replicas change.
 pub type Reassignments = BTreeMap<TopicPartition, Reassignment>;
 
-/// Returns all partitions that are getting other replicas.
-pub fn reassignments(client: &mut Client) -> Result<Reassignments, String> {
-    let response = client.call(&request())?;
-    check_code(response.error_code, response.error_message.as_ref())?;
-    Ok(read(&response))
-}
-
-/// Returns those that the broker tells this client, for a description of topics. As in Kafka's tool, there are none on
-/// old brokers, which do not know the API, and for users who may not describe the cluster.
-pub fn visible_reassignments(client: &mut Client) -> Result<Reassignments, String> {
-    if client.version_of::<ListPartitionReassignmentsRequest>().is_err() {
-        return Ok(Reassignments::new());
+impl Admin<'_> {
+    /// Returns all partitions that are getting other replicas.
+    pub fn reassignments(&mut self) -> Result<Reassignments, String> {
+        let response = self.client.call(&request())?;
+        check_code(response.error_code, response.error_message.as_ref())?;
+        Ok(read(&response))
     }
-    visible(&client.call(&request())?)
+
+    /// Returns those that the broker tells this client, for a description of topics. As in Kafka's tool, there are none on
+    /// old brokers, which do not know the API, and for users who may not describe the cluster.
+    pub fn visible_reassignments(&mut self) -> Result<Reassignments, String> {
+        if self.client.version_of::<ListPartitionReassignmentsRequest>().is_err() {
+            return Ok(Reassignments::new());
+        }
+        visible(&self.client.call(&request())?)
+    }
+
+    /// Gives partitions other replicas, or those from before where there are none. Returns the reason for each partition
+    /// that stays as it is.
+    pub fn reassign(
+        &mut self,
+        wanted: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
+        factor_may_change: bool,
+    ) -> ClientResult<BTreeMap<TopicPartition, String>> {
+        let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
+        for ((topic, index), replicas) in wanted {
+            let replicas = replicas.as_ref().map(|ids| ids.iter().copied().map(BrokerId).collect());
+            let partition = ReassignablePartition::default().with_partition_index(*index).with_replicas(replicas);
+            topics.entry(topic).or_default().push(partition);
+        }
+        let topic =
+            |(name, partitions)| ReassignableTopic::default().with_name(topic_name(name)).with_partitions(partitions);
+        let request = AlterPartitionReassignmentsRequest::default().with_timeout_ms(TIMEOUT_MS);
+        let request = request.with_topics(topics.into_iter().map(topic).collect());
+        let response = self.client.call(&request.with_allow_replication_factor_change(factor_may_change))?;
+        let mut refused = BTreeMap::new();
+        if response.error_code != 0 {
+            let why = error_message(response.error_code, response.error_message.as_ref());
+            refused.extend(wanted.keys().map(|partition| (partition.clone(), why.clone())));
+        }
+        for topic in &response.responses {
+            for partition in topic.partitions.iter().filter(|partition| partition.error_code != 0) {
+                let why = error_message(partition.error_code, partition.error_message.as_ref());
+                refused.insert((topic.name.0.to_string(), partition.partition_index), why);
+            }
+        }
+        Ok(refused)
+    }
+
+    /// Returns the replicas of all partitions of these topics. Unknown topics are left out.
+    pub fn replicas_of_topics(&mut self, topics: &BTreeSet<&str>) -> Result<Replicas, String> {
+        let wanted = self.client.metadata(None)?.topics.into_iter().filter(|(name, _)| topics.contains(name.as_str()));
+        let partitions = |(name, topic): (String, Topic)| {
+            (0..).zip(topic.replicas).map(move |(index, ids)| ((name.clone(), index), ids))
+        };
+        Ok(wanted.flat_map(partitions).collect())
+    }
 }
 
 fn visible(response: &ListPartitionReassignmentsResponse) -> Result<Reassignments, String> {
@@ -66,38 +121,6 @@ fn read(response: &ListPartitionReassignmentsResponse) -> Reassignments {
         }
     }
     found
-}
-
-/// Gives partitions other replicas, or those from before where there are none. Returns the reason for each partition
-/// that stays as it is.
-pub fn reassign(
-    client: &mut Client,
-    wanted: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
-    factor_may_change: bool,
-) -> ClientResult<BTreeMap<TopicPartition, String>> {
-    let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
-    for ((topic, index), replicas) in wanted {
-        let replicas = replicas.as_ref().map(|ids| ids.iter().copied().map(BrokerId).collect());
-        let partition = ReassignablePartition::default().with_partition_index(*index).with_replicas(replicas);
-        topics.entry(topic).or_default().push(partition);
-    }
-    let topic =
-        |(name, partitions)| ReassignableTopic::default().with_name(topic_name(name)).with_partitions(partitions);
-    let request = AlterPartitionReassignmentsRequest::default().with_timeout_ms(TIMEOUT_MS);
-    let request = request.with_topics(topics.into_iter().map(topic).collect());
-    let response = client.call(&request.with_allow_replication_factor_change(factor_may_change))?;
-    let mut refused = BTreeMap::new();
-    if response.error_code != 0 {
-        let why = error_message(response.error_code, response.error_message.as_ref());
-        refused.extend(wanted.keys().map(|partition| (partition.clone(), why.clone())));
-    }
-    for topic in &response.responses {
-        for partition in topic.partitions.iter().filter(|partition| partition.error_code != 0) {
-            let why = error_message(partition.error_code, partition.error_message.as_ref());
-            refused.insert((topic.name.0.to_string(), partition.partition_index), why);
-        }
-    }
-    Ok(refused)
 }
 
 #[cfg(test)]

@@ -4,10 +4,9 @@
 
 use super::groups::share::SHARE;
 use super::groups::{Description, Groups};
-use super::{ClusterAccess, Trouble};
+use super::{Admin, ClusterAccess, Trouble};
 use coreline_connection::{Client, retry};
 use coreline_security::acl_binding::Operation;
-use kafka_protocol::messages::DescribeClusterRequest;
 use std::time::{Duration, Instant};
 
 /// How long rebalances are waited for, in all.
@@ -34,9 +33,8 @@ fn hides_subscriptions(group: &Description) -> bool {
 
 /// Returns a sentence for each group with members that subscribes to one of the topics, or may.
 fn subscribers(access: &ClusterAccess, topics: &[&str]) -> Result<Vec<String>, Trouble> {
-    let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
-    let allowed = Client::connect(&access.servers, &access.options)?.call(&request)?.cluster_authorized_operations;
-    if allowed & (1 << Operation::Describe.code()) == 0 {
+    let allowed = Admin::new(&mut Client::connect(&access.servers, &access.options)?).allowed_on_cluster()?;
+    if !allowed.includes(Operation::Describe) {
         return Err("to list all of them, you need DESCRIBE on the cluster".into());
     }
     let mut groups = Groups::connect(&access.servers, &access.options)?;

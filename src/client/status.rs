@@ -3,7 +3,6 @@
 
 use super::advice::{self, can_replicate};
 use super::differing_defaults::DifferingDefaults;
-use super::error_reason;
 use super::groups::{Groups, Listed, TopicPartition};
 use super::leaders::Leaders;
 use super::missing_replicas::MissingReplicas;
@@ -12,15 +11,14 @@ use super::quorum::{Quorum, progress_in_words};
 use super::reassignments::Reassignments;
 use super::removed_brokers::RemovedBrokers;
 use super::topic_partitions::{PARTITIONS_MAX, describe_topics};
+use super::{Admin, error_reason};
 use crate::each_node::{NodeClient, describe_health};
 use crate::lateness::{self, GroupLags, Lag, retention_warnings};
 use coreline_config::Endpoint;
 use coreline_connection::{Client, ConnectOptions, Node};
 use coreline_formats::protocol::describe_health::{ProblemRow, SLOW_DISK, STUCK, WARNING};
 use coreline_formats::protocol::describe_node::DescribeNodeRequest;
-use kafka_protocol::messages::{
-    DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest, DescribeQuorumRequest,
-};
+use kafka_protocol::messages::{DescribeClusterResponse, DescribeQuorumRequest};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
@@ -28,8 +26,6 @@ use std::time::Duration;
 /// The metadata of a broker is reported as behind after this time. While topics change, that of all brokers is behind
 /// for a moment.
 const BEHIND_MS: i64 = 2000;
-/// The first version of DescribeCluster that also returns brokers to which clients are not sent.
-const WITH_FENCED: i16 = 2;
 /// How long a fenced broker may take for each step of a connection. Most are down, and their machines may not respond at all.
 const FENCED_TIMEOUT: Duration = Duration::from_secs(1);
 /// At most this many fenced brokers are contacted.
@@ -177,7 +173,7 @@ impl Status {
         tell: Tell<'_>,
     ) -> Result<Self, String> {
         let mut client = Client::connect(servers, options)?;
-        let described = describe(&mut client)?;
+        let described = Admin::new(&mut client).describe_brokers()?;
         let knows_quorum = sees_nodes && client.version_of::<DescribeQuorumRequest>().is_ok();
         let controllers = knows_quorum.then(|| Quorum::describe_patiently(&mut client));
         let mut leaders = Leaders::connect(servers, options)?;
@@ -241,20 +237,6 @@ impl Status {
             settings,
         })
     }
-}
-
-/// Asks a broker for the cluster's id and all brokers.
-pub(super) fn describe(client: &mut Client) -> Result<DescribeClusterResponse, String> {
-    let with_fenced = client.version_of::<DescribeClusterRequest>()? >= WITH_FENCED;
-    Ok(client.call(&DescribeClusterRequest::default().with_include_fenced_brokers(with_fenced))?)
-}
-
-/// Returns the ids of all registered brokers; `None` from a broker that does not list the fenced ones.
-pub fn registered_brokers(client: &mut Client) -> Result<Option<Vec<i32>>, String> {
-    if !client.version_of::<DescribeClusterRequest>().is_ok_and(|version| version >= WITH_FENCED) {
-        return Ok(None);
-    }
-    Ok(Some(describe(client)?.brokers.iter().map(|broker| broker.broker_id.0).collect()))
 }
 
 pub(crate) const NO_RACK: &str = "it has no broker.rack, although other brokers do, so its replicas count for no rack. Set \
@@ -339,7 +321,7 @@ fn broker(node: &Node, options: &ConnectOptions, missing: &MissingReplicas) -> B
     };
     let mut found = own_problems(node, options, missing);
     let own_problem = found.problem.take();
-    let directories = client.call(&DescribeLogDirsRequest::default().with_topics(Some(Vec::new())));
+    let directories = Admin::new(&mut client).describe_log_dirs(Some(Vec::new()));
     // The last request, because brokers that are not Coreline's close the connection.
     let described = client.call_version(&DescribeNodeRequest, 0).ok();
     let (version, io_backend) = described.map(|answer| (answer.version, answer.io_backend)).unzip();

@@ -1,23 +1,27 @@
 //! Creates and deletes topics, adds partitions, and deletes records.
 
+use super::admin::TIMEOUT_MS;
 use super::in_words::not_hosted;
 use super::leaders::Leaders;
-use super::{Trouble, error_reason, str_bytes, topic_name};
-use coreline_connection::Client;
+use super::{Admin, Trouble, error_reason, str_bytes, topic_name};
+use coreline_connection::ClientResult;
 use coreline_formats::error_code::ErrorCode;
-use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
+use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
+use kafka_protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
+};
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use kafka_protocol::messages::delete_records_response::DeleteRecordsTopicResult;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
+    BrokerId, CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 use std::collections::BTreeMap;
 
-const TIMEOUT_MS: i32 = 60_000;
 /// The offset with which DeleteRecords deletes all records.
 pub const END: i64 = -1;
 
@@ -41,34 +45,125 @@ pub fn check(name: &str, code: i16, message: Option<&StrBytes>) -> Result<(), Tr
     if code == 0 { Ok(()) } else { Err(Trouble::Refused(code, refusal(name, code, message))) }
 }
 
-/// Creates topics with these numbers of partitions and replicas; -1 stands for the default. Returns the result of each.
-pub fn create_topics<'a>(
-    client: &mut Client,
-    names: &[String],
-    (partitions, replicas): (i32, i16),
-    settings: impl Iterator<Item = (&'a str, &'a str)>,
-    mode: Mode,
-) -> Result<Vec<CreatableTopicResult>, String> {
-    let config =
-        |(key, value)| CreatableTopicConfig::default().with_name(str_bytes(key)).with_value(Some(str_bytes(value)));
-    let configs: Vec<_> = settings.map(config).collect();
-    let topic = |name: &String| {
-        CreatableTopic::default()
-            .with_name(topic_name(name))
-            .with_num_partitions(partitions)
-            .with_replication_factor(replicas)
-            .with_configs(configs.clone())
-    };
-    let request = CreateTopicsRequest::default().with_topics(names.iter().map(topic).collect());
-    Ok(client.call(&request.with_timeout_ms(TIMEOUT_MS).with_validate_only(mode == Mode::ValidateOnly))?.topics)
+/// A topic to create. -1 stands for the default number of partitions or replicas.
+#[derive(Clone, Debug)]
+pub struct NewTopic<'a> {
+    pub name: &'a str,
+    pub partitions: i32,
+    pub replicas: i16,
+    /// The brokers of each partition; empty if the controller chooses them.
+    pub assignments: Vec<Vec<BrokerId>>,
+    pub settings: Vec<(&'a str, &'a str)>,
 }
 
-/// Raises the number of partitions of a topic to `count`.
-pub fn add_partitions(client: &mut Client, name: &str, count: i32, mode: Mode) -> Result<(), Trouble> {
-    let topic = CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(count).with_assignments(None);
-    let request = CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    let response = client.call(&request.with_validate_only(mode == Mode::ValidateOnly))?;
-    response.results.iter().try_for_each(|result| check(name, result.error_code, result.error_message.as_ref()))
+/// A higher number of partitions for a topic.
+#[derive(Clone, Debug)]
+pub struct NewPartitions<'a> {
+    pub topic: &'a str,
+    /// The number afterwards.
+    pub count: i32,
+    /// The brokers of each new partition; `None` if the controller chooses them.
+    pub assignments: Option<Vec<Vec<BrokerId>>>,
+}
+
+/// For each topic, partitions with the first offset to keep.
+pub type FirstOffsets<'a> = BTreeMap<&'a str, Vec<(i32, i64)>>;
+
+impl Admin<'_> {
+    /// Creates topics. Returns the result of each.
+    pub fn create_topics(&mut self, topics: &[NewTopic<'_>], mode: Mode) -> ClientResult<Vec<CreatableTopicResult>> {
+        let assignment = |(index, brokers): (i32, &Vec<BrokerId>)| {
+            CreatableReplicaAssignment::default().with_partition_index(index).with_broker_ids(brokers.clone())
+        };
+        let config = |&(key, value): &(&str, &str)| {
+            CreatableTopicConfig::default().with_name(str_bytes(key)).with_value(Some(str_bytes(value)))
+        };
+        let creatable = |topic: &NewTopic<'_>| {
+            CreatableTopic::default()
+                .with_name(topic_name(topic.name))
+                .with_num_partitions(topic.partitions)
+                .with_replication_factor(topic.replicas)
+                .with_assignments((0..).zip(&topic.assignments).map(assignment).collect())
+                .with_configs(topic.settings.iter().map(config).collect())
+        };
+        let request = CreateTopicsRequest::default()
+            .with_topics(topics.iter().map(creatable).collect())
+            .with_timeout_ms(TIMEOUT_MS)
+            .with_validate_only(mode == Mode::ValidateOnly);
+        Ok(self.client.call(&request)?.topics)
+    }
+
+    /// Creates topics that differ only in their names. Returns the result of each.
+    pub fn create_equal_topics<'a>(
+        &mut self,
+        names: &[String],
+        (partitions, replicas): (i32, i16),
+        settings: impl Iterator<Item = (&'a str, &'a str)>,
+        mode: Mode,
+    ) -> Result<Vec<CreatableTopicResult>, String> {
+        let settings: Vec<_> = settings.collect();
+        let topics = names.iter().map(|name| NewTopic {
+            name,
+            partitions,
+            replicas,
+            assignments: Vec::new(),
+            settings: settings.clone(),
+        });
+        Ok(self.create_topics(&topics.collect::<Vec<_>>(), mode)?)
+    }
+
+    /// Raises the numbers of partitions of topics. Returns the result of each.
+    pub fn create_partitions(
+        &mut self,
+        topics: &[NewPartitions<'_>],
+        mode: Mode,
+    ) -> ClientResult<Vec<CreatePartitionsTopicResult>> {
+        let assignment =
+            |brokers: &Vec<BrokerId>| CreatePartitionsAssignment::default().with_broker_ids(brokers.clone());
+        let topic = |new: &NewPartitions<'_>| {
+            CreatePartitionsTopic::default()
+                .with_name(topic_name(new.topic))
+                .with_count(new.count)
+                .with_assignments(new.assignments.as_ref().map(|all| all.iter().map(assignment).collect()))
+        };
+        let request = CreatePartitionsRequest::default()
+            .with_topics(topics.iter().map(topic).collect())
+            .with_timeout_ms(TIMEOUT_MS)
+            .with_validate_only(mode == Mode::ValidateOnly);
+        Ok(self.client.call(&request)?.results)
+    }
+
+    /// Raises the number of partitions of a topic to `count`.
+    pub fn add_partitions(&mut self, name: &str, count: i32, mode: Mode) -> Result<(), Trouble> {
+        let results = self.create_partitions(&[NewPartitions { topic: name, count, assignments: None }], mode)?;
+        results.iter().try_for_each(|result| check(name, result.error_code, result.error_message.as_ref()))
+    }
+
+    /// Deletes topics. Returns the result of each.
+    pub fn delete_topics(&mut self, names: &[String]) -> Result<Vec<DeletableTopicResult>, String> {
+        let request = DeleteTopicsRequest::default().with_timeout_ms(TIMEOUT_MS);
+        let request = if self.client.version_of::<DeleteTopicsRequest>()? >= 6 {
+            let topic = |name: &String| DeleteTopicState::default().with_name(Some(topic_name(name)));
+            request.with_topics(names.iter().map(topic).collect())
+        } else {
+            request.with_topic_names(names.iter().map(|name| topic_name(name)).collect())
+        };
+        Ok(self.client.call(&request)?.responses)
+    }
+
+    /// Deletes records of partitions that this broker leads. Returns the result of each.
+    pub fn delete_records(&mut self, offsets: &FirstOffsets<'_>) -> ClientResult<Vec<DeleteRecordsTopicResult>> {
+        let partition = |&(index, offset): &(i32, i64)| {
+            DeleteRecordsPartition::default().with_partition_index(index).with_offset(offset)
+        };
+        let topics = offsets.iter().map(|(name, partitions)| {
+            DeleteRecordsTopic::default()
+                .with_name(topic_name(name))
+                .with_partitions(partitions.iter().map(partition).collect())
+        });
+        let request = DeleteRecordsRequest::default().with_topics(topics.collect()).with_timeout_ms(TIMEOUT_MS);
+        Ok(self.client.call(&request)?.topics)
+    }
 }
 
 /// Deletes the records before an offset in these partitions; in all if none is named. Deletes nothing if a partition has
@@ -85,19 +180,18 @@ pub fn delete_records(
         Some(topic) => return Err(Trouble::Refused(topic.error_code, refusal(name, topic.error_code, None))),
         None => return Err(refusal(name, ErrorCode::UnknownTopicOrPartition.code(), None).into()),
     };
-    let mut by_leader: BTreeMap<i32, Vec<DeleteRecordsPartition>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<i32, Vec<(i32, i64)>> = BTreeMap::new();
     let count = all.len();
     for index in all {
-        let partition = DeleteRecordsPartition::default().with_partition_index(index).with_offset(before);
-        by_leader.entry(leaders.of(name, index)?).or_default().push(partition);
+        by_leader.entry(leaders.of(name, index)?).or_default().push((index, before));
     }
     let (mut starts, mut failure) = (BTreeMap::new(), None);
     for (leader, partitions) in by_leader {
-        let topic = DeleteRecordsTopic::default().with_name(topic_name(name)).with_partitions(partitions);
-        let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
+        let offsets = FirstOffsets::from([(name, partitions)]);
         let mut ask = || {
             let mut checked = Ok(());
-            for found in leaders.client(leader)?.call(&request)?.topics.into_iter().flat_map(|topic| topic.partitions) {
+            let topics = Admin::new(leaders.client(leader)?).delete_records(&offsets)?;
+            for found in topics.into_iter().flat_map(|topic| topic.partitions) {
                 starts.extend((found.error_code == 0).then_some((found.partition_index, found.low_watermark)));
                 checked = checked.and(check(&format!("{name}-{}", found.partition_index), found.error_code, None));
             }
@@ -113,18 +207,6 @@ pub fn delete_records(
             starts.len()
         ))),
     }
-}
-
-/// Deletes topics. Returns the result of each.
-pub fn delete_topics(client: &mut Client, names: &[String]) -> Result<Vec<DeletableTopicResult>, String> {
-    let request = DeleteTopicsRequest::default().with_timeout_ms(TIMEOUT_MS);
-    let request = if client.version_of::<DeleteTopicsRequest>()? >= 6 {
-        let topic = |name: &String| DeleteTopicState::default().with_name(Some(topic_name(name)));
-        request.with_topics(names.iter().map(topic).collect())
-    } else {
-        request.with_topic_names(names.iter().map(|name| topic_name(name)).collect())
-    };
-    Ok(client.call(&request)?.responses)
 }
 
 #[cfg(test)]

@@ -2,16 +2,14 @@
 
 use super::each_node::{brokers, on_each};
 use super::in_words::{counted, printable};
-use super::settings::TOPIC;
-use super::{ClusterAccess, call_coreline, error_reason, str_bytes};
+use super::settings::{Extra, Kind};
+use super::{Admin, ClusterAccess, call_coreline, error_reason};
 use coreline_config::deletion::TRASH_MS;
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
 use coreline_formats::protocol::manage_trash::{CHECK_ROOM, LIST, ManageTrashRequest, TrashedTopic};
-use kafka_protocol::messages::DescribeConfigsRequest;
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 
 pub fn send(client: &mut Client, request: &ManageTrashRequest) -> Result<Vec<TrashedTopic>, String> {
     let response = call_coreline(client, request)?;
@@ -46,11 +44,8 @@ pub fn lack_of_room(access: &ClusterAccess, names: &[String]) -> Result<Option<S
 
 /// Returns true if one of these topics has a trash time. `if_hidden` counts for one whose settings the user may not describe.
 fn may_go_to_trash(access: &ClusterAccess, names: &[String], if_hidden: bool) -> Result<bool, String> {
-    let resource = DescribeConfigsResource::default().with_resource_type(TOPIC);
-    let resource = resource.with_configuration_keys(Some(vec![str_bytes(TRASH_MS)]));
-    let resources = names.iter().map(|name| resource.clone().with_resource_name(str_bytes(name))).collect();
-    let request = DescribeConfigsRequest::default().with_resources(resources);
-    let topics = Client::connect(&access.servers, &access.options)?.call(&request)?.results;
+    let mut client = Client::connect(&access.servers, &access.options)?;
+    let topics = Admin::new(&mut client).describe_configs(Kind::Topic, names, Some(&[TRASH_MS]), Extra::Nothing)?;
     Ok(topics.iter().any(|topic| {
         let is_hidden = topic.error_code == ErrorCode::TopicAuthorizationFailed.code();
         let mut values = topic.configs.iter().filter(|one| one.name.as_str() == TRASH_MS);

@@ -4,9 +4,9 @@ use super::cluster::Cluster;
 use super::{min_in_sync, requests};
 use crate::record_loss::{self, Losses};
 use crate::setting::settings_of_a_broker;
-use coreline_client::call_coreline;
 use coreline_client::topic_changes::Mode;
 use coreline_client::users::random_salt;
+use coreline_client::{Admin, call_coreline};
 use coreline_config::Source;
 use coreline_config::retention::{Changes, Cut, decides};
 use coreline_connection::{Client, ConnectOptions};
@@ -18,7 +18,6 @@ use coreline_security::Principal;
 use coreline_security::acl_binding::Operation;
 use coreline_security::acl_mistakes;
 use coreline_security::roles::ENABLE;
-use kafka_protocol::messages::DescribeClusterRequest;
 use std::net::SocketAddr;
 
 /// The consequences of a plan.
@@ -103,8 +102,7 @@ fn refusal_of_rights(
     plan: &Plan,
     named: Option<&Principal>,
 ) -> Result<Option<String>, String> {
-    let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
-    if cluster.client.call(&request)?.cluster_authorized_operations & (1 << Operation::Alter.code()) == 0 {
+    if !Admin::new(&mut cluster.client).allowed_on_cluster()?.includes(Operation::Alter) {
         return Ok(Some("changing ACLs or roles needs the Alter permission on the cluster".to_owned()));
     }
     let user = user(cluster, named)?;

@@ -1,12 +1,11 @@
 //! Reads the state of a cluster of Coreline or Kafka. What the user may not read is an error, and never taken for nothing.
 
 use super::min_in_sync;
-use crate::acl::acl_of;
-use crate::kafka::configs::{Kind, is_set_on_entity, settings};
 use crate::mirror::is_read_only;
-use crate::record_loss::describe_topics;
-use coreline_client::reassignments::visible_reassignments;
-use coreline_client::{ClusterAccess, Trouble, acls, call_coreline, check_code, error_reason, mirrors};
+use coreline_client::acls::acl_of;
+use coreline_client::quotas::{CLIENT_ID, IP, QuotaFilter, USER};
+use coreline_client::settings::{Kind, is_set_on_entity};
+use coreline_client::{Admin, ClusterAccess, Trouble, call_coreline, error_reason, mirrors};
 use coreline_connection::Client;
 use coreline_desired_state::state::{File, Members, Quotas, Settings, State, Topic, is_internal, is_secret};
 use coreline_formats::error_code::ErrorCode;
@@ -14,7 +13,6 @@ use coreline_formats::protocol::roles::DescribeRolesRequest;
 use coreline_security::Acl;
 use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
 use coreline_security::roles::ENABLE;
-use kafka_protocol::messages::DescribeClientQuotasRequest;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Setting;
 use kafka_protocol::protocol::StrBytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,7 +74,8 @@ impl Cluster {
             state.topics = Some(self.topics(wanted).map_err(about("topics"))?);
         }
         if sections.settings {
-            let all = settings(&mut self.client, Kind::Broker, "").map_err(about("settings of the cluster"))?;
+            let all =
+                Admin::new(&mut self.client).settings(Kind::Broker, "").map_err(about("settings of the cluster"))?;
             state.settings = Some(own_settings(Kind::Broker, &all, &mut self.secrets));
         }
         if sections.rights {
@@ -121,10 +120,10 @@ impl Cluster {
     fn topics(&mut self, wanted: impl Fn(&str) -> bool) -> Result<BTreeMap<String, Topic>, String> {
         let mut listed = self.client.metadata(None)?.topics;
         listed.retain(|name, topic| !topic.internal && !is_internal(name) && wanted(name));
-        let moving = visible_reassignments(&mut self.client)?;
+        let moving = Admin::new(&mut self.client).visible_reassignments()?;
         let (names, mut topics): (Vec<&str>, _) = (listed.keys().map(String::as_str).collect(), BTreeMap::new());
         let Self { client, secrets, is_coreline, inherited, .. } = self;
-        describe_topics(client, &names, None, |name, settings| {
+        Admin::new(client).settings_of_topics(&names, None, |name, settings| {
             let Some(topic) = listed.get(name) else { return };
             let is_kafka =
                 !*is_coreline.get_or_insert_with(|| settings.iter().any(|one| one.name.starts_with("coreline.")));
@@ -149,7 +148,7 @@ impl Cluster {
     }
 
     fn acls(&mut self) -> Result<Option<BTreeSet<Acl>>, String> {
-        let found = match acls::describe(&mut self.client, &BTreeSet::new(), error_reason) {
+        let found = match Admin::new(&mut self.client).describe_acls(&BTreeSet::new(), error_reason) {
             Err(Trouble::Refused(code, _)) if code == ErrorCode::SecurityDisabled.code() => return Ok(None),
             found => found?,
         };
@@ -177,10 +176,8 @@ impl Cluster {
     }
 
     fn quotas(&mut self) -> Result<Quotas, String> {
-        let response = self.client.call(&DescribeClientQuotasRequest::default())?;
-        check_code(response.error_code, response.error_message.as_ref())?;
         let mut quotas = Quotas::new();
-        for entry in response.entries.unwrap_or_default() {
+        for entry in Admin::new(&mut self.client).quotas_of(&QuotaFilter::default(), false)? {
             let entity = entity_of(entry.entity.iter().map(|part| (&part.entity_type, &part.entity_name)))?;
             for quota in &entry.values {
                 let known = QuotaKey::parse(&quota.key).zip(QuotaLimit::new(quota.value));
@@ -213,9 +210,9 @@ pub(super) fn entity_of<'a>(
     let mut entity = QuotaEntity::default();
     for (kind, name) in parts {
         let place = match kind.as_str() {
-            "user" => &mut entity.user,
-            "client-id" => &mut entity.client_id,
-            "ip" => &mut entity.ip,
+            USER => &mut entity.user,
+            CLIENT_ID => &mut entity.client_id,
+            IP => &mut entity.ip,
             other => return Err(format!("this version does not know the entity type {other:?}")),
         };
         *place = Some(name.as_ref().map_or(EntityPart::Default, |name| EntityPart::Named(name.to_string())));

@@ -1,8 +1,8 @@
 //! Keeps `min.insync.replicas` from being lowered by a file that only lacks it, or has the default of another cluster.
 
 use super::cluster::Cluster;
-use crate::record_loss::describe_topics;
 use crate::setting::settings_of_a_broker;
+use coreline_client::Admin;
 use coreline_config::Source;
 use coreline_desired_state::plan::{Edits, Plan};
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Setting;
@@ -60,7 +60,7 @@ pub(super) fn lowered(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<String>,
         }
     }
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    describe_topics(&mut cluster.client, &names, Some(&[KEY]), |name, settings| {
+    Admin::new(&mut cluster.client).settings_of_topics(&names, Some(&[KEY]), |name, settings| {
         for now in settings.iter().filter(|one| one.name.as_str() == KEY) {
             let after = value_after(now, edit_in(plan.topic_settings.get(name)), of_cluster);
             compare(&format!("topic {name}"), now.value.as_deref().and_then(number), after);

@@ -2,8 +2,8 @@
 
 use super::cluster::Cluster;
 use crate::mirror::is_read_only;
-use coreline_client::topic_changes::{Mode, add_partitions};
-use coreline_client::{Trouble, mirrors};
+use coreline_client::topic_changes::Mode;
+use coreline_client::{Admin, Trouble, mirrors};
 use coreline_desired_state::plan::Plan;
 use coreline_desired_state::state::{File, Item, Problem};
 use coreline_formats::error_code::ErrorCode;
@@ -46,7 +46,7 @@ fn refusals_by_topic(
 ) -> Result<Vec<Problem>, String> {
     let mut problems = Vec::new();
     for (name, what) in changed {
-        let why = match add_partitions(&mut cluster.client, name, 0, Mode::ValidateOnly) {
+        let why = match Admin::new(&mut cluster.client).add_partitions(name, 0, Mode::ValidateOnly) {
             Err(Trouble::Refused(code, why)) if code == ErrorCode::PolicyViolation.code() => {
                 format!("its mirror copies {what}: {why}")
             }

@@ -7,12 +7,14 @@
 use super::cluster::entity_of;
 use crate::dry_run::DryRun;
 use crate::topic::change_replication_factor;
-use coreline_client::settings::{BROKER, TOPIC};
-use coreline_client::topic_changes::{Mode, delete_topics};
-use coreline_client::{call_coreline, error_reason, grouped, str_bytes, topic_name};
+use coreline_client::acls::binding_of;
+use coreline_client::quotas::{CLIENT_ID, IP, QuotaChange, USER};
+use coreline_client::settings::{Alteration, Kind};
+use coreline_client::topic_changes::{Mode, NewPartitions, NewTopic};
+use coreline_client::{Admin, call_coreline, error_reason, grouped};
 use coreline_config::retention::decides;
 use coreline_connection::Client;
-use coreline_desired_state::plan::{Edit, Edits, Plan};
+use coreline_desired_state::plan::{Edits, Plan};
 use coreline_desired_state::state::{File, Item, Problem, Topic};
 use coreline_desired_state::summary::acl_in_words;
 use coreline_formats::error_code::ErrorCode;
@@ -20,29 +22,20 @@ use coreline_formats::protocol::roles::{AlterRolesRequest, USERS_MAX};
 use coreline_security::Acl;
 use coreline_security::acl_binding::{Permission, ResourceKind};
 use coreline_security::quota::{EntityPart, QuotaEntity};
-use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use kafka_protocol::messages::create_acls_request::AclCreation;
-use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
-use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::messages::{
-    AlterClientQuotasRequest, CreateAclsRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteAclsRequest,
-    IncrementalAlterConfigsRequest,
-};
 use std::time::{Duration, Instant};
 
 /// The metadata records that one request may cause. Kafka's controller refuses more than 10,000.
 const RECORDS_MAX: usize = 2000;
 /// The partitions that a topic is taken to have if the broker chooses their number.
 const DEFAULT_PARTITIONS: usize = 16;
-const TIMEOUT_MS: i32 = 60_000;
+/// How long a broker may take to list new partitions.
+const LISTED_WITHIN: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(100);
 
 struct Sender<'a> {
     client: &'a mut Client,
     file: &'a File,
-    validates: bool,
+    mode: Mode,
     problems: Vec<Problem>,
 }
 
@@ -65,9 +58,9 @@ const STEPS: [Step; 12] = [
 
 /// Returns what the brokers have refused. A validation goes through all steps; a change ends with the first one that fails.
 pub(super) fn send(client: &mut Client, file: &File, plan: &Plan, mode: Mode) -> Result<Vec<Problem>, String> {
-    let mut sender = Sender { client, file, validates: mode == Mode::ValidateOnly, problems: Vec::new() };
+    let mut sender = Sender { client, file, mode, problems: Vec::new() };
     for step in STEPS {
-        if sender.validates || sender.problems.is_empty() {
+        if sender.validates() || sender.problems.is_empty() {
             step(&mut sender, plan)?;
         }
     }
@@ -91,15 +84,18 @@ fn batches<T>(items: impl IntoIterator<Item = T>, records: impl Fn(&T) -> usize)
     batches
 }
 
-fn alteration(kind: i8, name: &str, edits: &Edits) -> AlterConfigsResource {
-    let change = |(key, edit): (&String, &Edit<String>)| {
-        // 0 sets, and 1 deletes.
-        let config =
-            AlterableConfig::default().with_name(str_bytes(key)).with_config_operation(edit.to.is_none().into());
-        config.with_value(edit.to.as_deref().map(str_bytes))
-    };
-    let resource = AlterConfigsResource::default().with_resource_type(kind).with_resource_name(str_bytes(name));
-    resource.with_configs(edits.iter().map(change).collect())
+fn alteration<'a>(name: &'a str, edits: &'a Edits) -> Alteration<'a> {
+    Alteration { name, changes: edits.iter().map(|(key, edit)| (key.as_str(), edit.to.as_deref())).collect() }
+}
+
+fn new_topic<'a>(name: &'a str, topic: &'a Topic) -> NewTopic<'a> {
+    NewTopic {
+        name,
+        partitions: topic.partitions.unwrap_or(-1),
+        replicas: topic.replication_factor.unwrap_or(-1),
+        assignments: Vec::new(),
+        settings: topic.config.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect(),
+    }
 }
 
 /// Returns the first key that a broker's message names, so that the error gets the line of that setting.
@@ -109,6 +105,10 @@ fn named_key<'a>(keys: impl Iterator<Item = &'a String> + Clone, message: Option
 }
 
 impl Sender<'_> {
+    fn validates(&self) -> bool {
+        self.mode == Mode::ValidateOnly
+    }
+
     /// Notes a refusal, if `code` is one.
     fn note(&mut self, item: &Item, what: &str, code: i16, message: Option<&str>) {
         if code != 0 {
@@ -129,8 +129,7 @@ impl Sender<'_> {
         if edits.is_empty() {
             return Ok(());
         }
-        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![alteration(BROKER, "", edits)]);
-        for result in self.client.call(&request.with_validate_only(self.validates))?.responses {
+        for result in Admin::new(self.client).alter_configs(Kind::Broker, &[alteration("", edits)], self.mode)? {
             let message = result.error_message.as_deref();
             let item = named_key(edits.keys(), message).map_or(Item::Section("settings"), Item::Setting);
             self.note(&item, "settings", result.error_code, message);
@@ -142,9 +141,8 @@ impl Sender<'_> {
     fn topic_settings(&mut self, plan: &Plan, inheriting: bool) -> Result<(), String> {
         let inherits = |edits: &Edits| edits.iter().any(|(key, edit)| edit.to.is_none() && decides(key));
         let topics = plan.topic_settings.iter().filter(|(_, edits)| inherits(edits) == inheriting);
-        for batch in batches(topics.map(|(name, edits)| alteration(TOPIC, name, edits)), |one| one.configs.len()) {
-            let request = IncrementalAlterConfigsRequest::default().with_resources(batch);
-            for result in self.client.call(&request.with_validate_only(self.validates))?.responses {
+        for batch in batches(topics.map(|(name, edits)| alteration(name, edits)), |one| one.changes.len()) {
+            for result in Admin::new(self.client).alter_configs(Kind::Topic, &batch, self.mode)? {
                 self.note_topic(&result.resource_name, result.error_code, result.error_message.as_deref());
             }
         }
@@ -152,22 +150,11 @@ impl Sender<'_> {
     }
 
     fn create_topics(&mut self, plan: &Plan) -> Result<(), String> {
-        let creatable = |(name, topic): (&String, &Topic)| {
-            let config = |(key, value): (&String, &String)| {
-                CreatableTopicConfig::default().with_name(str_bytes(key)).with_value(Some(str_bytes(value)))
-            };
-            CreatableTopic::default()
-                .with_name(topic_name(name))
-                .with_num_partitions(topic.partitions.unwrap_or(-1))
-                .with_replication_factor(topic.replication_factor.unwrap_or(-1))
-                .with_configs(topic.config.iter().map(config).collect())
+        let records = |topic: &NewTopic<'_>| {
+            1 + topic.settings.len() + usize::try_from(topic.partitions).unwrap_or(DEFAULT_PARTITIONS)
         };
-        let records = |topic: &CreatableTopic| {
-            1 + topic.configs.len() + usize::try_from(topic.num_partitions).unwrap_or(DEFAULT_PARTITIONS)
-        };
-        for batch in batches(plan.new_topics.iter().map(creatable), records) {
-            let request = CreateTopicsRequest::default().with_topics(batch).with_timeout_ms(TIMEOUT_MS);
-            for result in self.client.call(&request.with_validate_only(self.validates))?.topics {
+        for batch in batches(plan.new_topics.iter().map(|(name, topic)| new_topic(name, topic)), records) {
+            for result in Admin::new(self.client).create_topics(&batch, self.mode)? {
                 self.note_topic(&result.name, result.error_code, result.error_message.as_deref());
             }
         }
@@ -175,12 +162,10 @@ impl Sender<'_> {
     }
 
     fn add_partitions(&mut self, plan: &Plan) -> Result<(), String> {
-        for batch in batches(&plan.partitions, |(_, (_, to))| to.unsigned_abs() as usize) {
-            let topics = batch.into_iter().map(|(name, (_, to))| {
-                CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(*to).with_assignments(None)
-            });
-            let request = CreatePartitionsRequest::default().with_topics(topics.collect()).with_timeout_ms(TIMEOUT_MS);
-            for result in self.client.call(&request.with_validate_only(self.validates))?.results {
+        let topics =
+            plan.partitions.iter().map(|(topic, (_, to))| NewPartitions { topic, count: *to, assignments: None });
+        for batch in batches(topics, |new| new.count.unsigned_abs() as usize) {
+            for result in Admin::new(self.client).create_partitions(&batch, self.mode)? {
                 self.note_topic(&result.name, result.error_code, result.error_message.as_deref());
             }
         }
@@ -189,10 +174,10 @@ impl Sender<'_> {
 
     fn replication_factors(&mut self, plan: &Plan) -> Result<(), String> {
         for (name, (_, factor)) in &plan.factors {
-            if let Some((_, count)) = plan.partitions.get(name).filter(|_| !self.validates) {
+            if let Some((_, count)) = plan.partitions.get(name).filter(|_| !self.validates()) {
                 self.await_partitions(name, count.unsigned_abs() as usize)?;
             }
-            let dry_run = DryRun { is_on: self.validates };
+            let dry_run = DryRun { is_on: self.validates() };
             if let Err(why) = change_replication_factor(self.client, name, factor.unsigned_abs(), dry_run) {
                 self.problems.push(self.file.problem(&Item::Topic(name.clone()), why));
             }
@@ -202,7 +187,7 @@ impl Sender<'_> {
 
     /// The controller may confirm new partitions before this broker lists them.
     fn await_partitions(&mut self, name: &str, count: usize) -> Result<(), String> {
-        let end = Instant::now() + Duration::from_millis(TIMEOUT_MS.unsigned_abs().into());
+        let end = Instant::now() + LISTED_WITHIN;
         while self.client.metadata(Some(&[name]))?.topics.get(name).is_none_or(|topic| topic.leaders.len() < count) {
             if Instant::now() > end {
                 return Err(format!("{} does not list the new partitions of {name}", self.client.address()));
@@ -213,11 +198,11 @@ impl Sender<'_> {
     }
 
     fn delete_topics(&mut self, names: &[String]) -> Result<(), String> {
-        if self.validates {
+        if self.validates() {
             return Ok(());
         }
         for batch in names.chunks(RECORDS_MAX) {
-            for result in delete_topics(self.client, batch)? {
+            for result in Admin::new(self.client).delete_topics(batch)? {
                 if result.error_code != ErrorCode::UnknownTopicOrPartition.code() {
                     self.note_topic(
                         &result.name.unwrap_or_default(),
@@ -233,7 +218,7 @@ impl Sender<'_> {
     fn members(&mut self, members: &[(String, String)], are_members: bool) -> Result<(), String> {
         for (role, users) in grouped(members.iter().cloned()) {
             for some in users.chunks(USERS_MAX) {
-                let (role, users, validate_only) = (role.clone(), some.to_vec(), self.validates);
+                let (role, users, validate_only) = (role.clone(), some.to_vec(), self.validates());
                 let request = AlterRolesRequest { role, users, are_members, validate_only };
                 let response = call_coreline(self.client, &request)?;
                 let what = format!("role {}", request.role);
@@ -244,22 +229,14 @@ impl Sender<'_> {
     }
 
     fn add_acls(&mut self, acls: &[Acl]) -> Result<(), String> {
-        let mut ordered: Vec<&Acl> = acls.iter().filter(|_| !self.validates).collect();
+        let mut ordered: Vec<&Acl> = acls.iter().filter(|_| !self.validates()).collect();
         // The first ACL of the cluster closes it to everyone else, so the user's own must be in the same request.
         ordered.sort_by_key(|acl| (acl.resource != ResourceKind::Cluster, acl.permission == Permission::Allow));
         for batch in ordered.chunks(RECORDS_MAX) {
-            let creations = batch.iter().map(|acl| {
-                AclCreation::default()
-                    .with_resource_type(acl.resource.code())
-                    .with_resource_name(str_bytes(&acl.name))
-                    .with_resource_pattern_type(acl.pattern.code())
-                    .with_principal(str_bytes(&acl.principal.to_string()))
-                    .with_host(str_bytes(&acl.host))
-                    .with_operation(acl.operation.code())
-                    .with_permission_type(acl.permission.code())
-            });
-            let response = self.client.call(&CreateAclsRequest::default().with_creations(creations.collect()))?;
-            for (acl, result) in batch.iter().zip(response.results) {
+            let bindings: Vec<_> = batch.iter().copied().map(binding_of).collect();
+            let creations: Vec<_> = bindings.iter().map(|(resource, entry)| (resource, entry)).collect();
+            let results = Admin::new(self.client).create_each_acl(&creations)?;
+            for (acl, result) in batch.iter().zip(results) {
                 self.note_acl(acl, result.error_code, result.error_message.as_deref());
             }
         }
@@ -267,21 +244,13 @@ impl Sender<'_> {
     }
 
     fn remove_acls(&mut self, acls: &[Acl]) -> Result<(), String> {
-        let mut ordered: Vec<&Acl> = acls.iter().filter(|_| !self.validates).collect();
+        let mut ordered: Vec<&Acl> = acls.iter().filter(|_| !self.validates()).collect();
         ordered.sort_by_key(|acl| (acl.resource == ResourceKind::Cluster, acl.permission == Permission::Deny));
         for batch in ordered.chunks(RECORDS_MAX) {
-            let filters = batch.iter().map(|acl| {
-                DeleteAclsFilter::default()
-                    .with_resource_type_filter(acl.resource.code())
-                    .with_resource_name_filter(Some(str_bytes(&acl.name)))
-                    .with_pattern_type_filter(acl.pattern.code())
-                    .with_principal_filter(Some(str_bytes(&acl.principal.to_string())))
-                    .with_host_filter(Some(str_bytes(&acl.host)))
-                    .with_operation(acl.operation.code())
-                    .with_permission_type(acl.permission.code())
-            });
-            let response = self.client.call(&DeleteAclsRequest::default().with_filters(filters.collect()))?;
-            for (acl, result) in batch.iter().zip(response.filter_results) {
+            let bindings: Vec<_> = batch.iter().copied().map(binding_of).collect();
+            let filters: Vec<_> = bindings.iter().map(|(resource, entry)| (resource, Some(entry))).collect();
+            let results = Admin::new(self.client).delete_each_acl(&filters)?;
+            for (acl, result) in batch.iter().zip(results) {
                 self.note_acl(acl, result.error_code, result.error_message.as_deref());
                 for matching in result.matching_acls {
                     self.note_acl(acl, matching.error_code, matching.error_message.as_deref());
@@ -296,17 +265,13 @@ impl Sender<'_> {
     }
 
     fn quotas(&mut self, plan: &Plan) -> Result<(), String> {
-        for batch in batches(&plan.quotas, |(_, edits)| edits.len()) {
-            let entries = batch.iter().map(|(entity, edits)| {
-                let operations = edits.iter().map(|(key, edit)| {
-                    let operation = OpData::default().with_key(str_bytes(key.name())).with_remove(edit.to.is_none());
-                    operation.with_value(edit.to.map_or(0.0, |limit| limit.get()))
-                });
-                EntryData::default().with_entity(parts(entity)).with_ops(operations.collect())
-            });
-            let request = AlterClientQuotasRequest::default().with_entries(entries.collect());
+        let changes = plan.quotas.iter().map(|(entity, edits)| QuotaChange {
+            entity: parts(entity),
+            quotas: edits.iter().map(|(key, edit)| (key.name(), edit.to.map(|limit| limit.get()))).collect(),
+        });
+        for batch in batches(changes, |change| change.quotas.len()) {
             // Kafka returns the entities in another order.
-            for result in self.client.call(&request.with_validate_only(self.validates))?.entries {
+            for result in Admin::new(self.client).alter_quotas(&batch, self.mode)? {
                 if result.error_code != 0 {
                     let entity = entity_of(result.entity.iter().map(|part| (&part.entity_type, &part.entity_name)))?;
                     let what = format!("quota of {entity}");
@@ -318,13 +283,13 @@ impl Sender<'_> {
     }
 }
 
-fn parts(entity: &QuotaEntity) -> Vec<EntityData> {
-    let all = [("user", &entity.user), ("client-id", &entity.client_id), ("ip", &entity.ip)];
-    let part = |(kind, part): (&str, &Option<EntityPart>)| {
-        let name = if let EntityPart::Named(name) = part.as_ref()? { Some(str_bytes(name)) } else { None };
-        Some(EntityData::default().with_entity_type(str_bytes(kind)).with_entity_name(name))
-    };
-    all.into_iter().filter_map(part).collect()
+fn parts(entity: &QuotaEntity) -> Vec<(&str, Option<&str>)> {
+    let all = [(USER, &entity.user), (CLIENT_ID, &entity.client_id), (IP, &entity.ip)];
+    let present = all.into_iter().filter_map(|(kind, part)| {
+        let name = if let EntityPart::Named(name) = part.as_ref()? { Some(&name[..]) } else { None };
+        Some((kind, name))
+    });
+    present.collect()
 }
 
 #[cfg(test)]

@@ -7,12 +7,11 @@
 //!
 //! Both only gather facts. The [preview](super::preview) draws every conclusion, so it does not depend on the source.
 
-use crate::acl::acls_of;
-use crate::kafka::features::features;
 use crate::log::data_dir::{META_PROPERTIES, METADATA, names, read_if_there, topics};
+use coreline_client::acls::acls_of;
 use coreline_client::each_node::{NodeClient, brokers, on_each};
-use coreline_client::settings::{BROKER, TOPIC};
-use coreline_client::{ClusterAccess, Trouble, acls, check_code, error_reason, mirrors, str_bytes};
+use coreline_client::settings::{Extra, Kind};
+use coreline_client::{Admin, ClusterAccess, Trouble, check_code, error_reason, mirrors};
 use coreline_cluster::controller::meta_properties::MetaProperties;
 use coreline_cluster::controller::raft_log::has_log;
 use coreline_cluster::controller::required_levels::{self, Blocker, RELEASE};
@@ -27,8 +26,6 @@ use coreline_formats::ids::BrokerId;
 use coreline_formats::log::checked_lines::checksum_in_comment;
 use coreline_formats::protocol::describe_node::DescribeNodeRequest;
 use coreline_security::{Acl, keyring};
-use kafka_protocol::messages::DescribeConfigsRequest;
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -123,24 +120,24 @@ impl ClusterFacts {
         nodes.retain(|node| !node.is_fenced);
         let told = on_each(&mut nodes, |node| Told::ask(node).map_err(|why| format!("broker {}: {why}", node.id)));
         let told = told.into_iter().collect::<Result<Vec<Told>, String>>()?;
-        let acls: Vec<Acl> = match acls::describe(&mut client, &BTreeSet::new(), error_reason) {
+        let acls: Vec<Acl> = match Admin::new(&mut client).describe_acls(&BTreeSet::new(), error_reason) {
             Err(Trouble::Refused(code, _)) if code == ErrorCode::SecurityDisabled.code() => Vec::new(),
             described => acls_of(&described.map_err(|why| format!("the ACLs: {why}"))?).collect(),
         };
-        let stored = describe(&mut client, BROKER, &[""], None)?.into_iter().flat_map(|result| result.configs);
+        let stored = describe(&mut client, Kind::Broker, &[""], None)?.into_iter().flat_map(|result| result.configs);
         let stored = stored.filter_map(|one| Some((one.name.to_string(), one.value?.to_string()))).collect();
         let cluster = client.metadata(None)?;
         let (all, mut of_topics) = (Vec::from_iter(cluster.topics.keys().map(String::as_str)), BTreeMap::new());
         let keys = Vec::from_iter(retention::KEYS.into_iter().chain([deletion::PROTECTION]));
         for some in all.chunks(TOPICS_PER_REQUEST) {
-            for result in describe(&mut client, TOPIC, some, Some(keys.as_slice()))? {
+            for result in describe(&mut client, Kind::Topic, some, Some(keys.as_slice()))? {
                 of_topics.insert(
                     result.resource_name.to_string(),
                     values_from(Source::Topic, &result).collect::<BTreeMap<_, _>>(),
                 );
             }
         }
-        let finalized = features(&mut client)?.finalized_features;
+        let finalized = Admin::new(&mut client).features()?.finalized_features;
         let level_of =
             |name: &str| finalized.iter().find(|one| one.name.as_str() == name).map_or(0, |one| one.max_version_level);
         let missing_levels = required_levels::above(registered.len() <= 1, level_of)
@@ -225,7 +222,7 @@ impl Told {
         let (id, version) = (node.id, node.call(&DescribeNodeRequest)?.version);
         let client = node.client()?;
         let defaults = BrokerDefaults::from_response(&client.call(&BrokerDefaults::request(id))?)?;
-        let described = describe(client, BROKER, &[&id.to_string()], None)?;
+        let described = describe(client, Kind::Broker, &[&id.to_string()], None)?;
         // A secret has no value.
         let has = |key: &str| {
             let mut all = described.iter().flat_map(|result| &result.configs);
@@ -258,16 +255,11 @@ fn release(version: &str) -> Vec<u32> {
 
 fn describe(
     client: &mut Client,
-    kind: i8,
+    kind: Kind,
     names: &[&str],
     keys: Option<&[&str]>,
 ) -> Result<Vec<DescribeConfigsResult>, String> {
-    let resource = |name: &&str| {
-        let resource = DescribeConfigsResource::default().with_resource_type(kind).with_resource_name(str_bytes(name));
-        resource.with_configuration_keys(keys.map(|keys| keys.iter().copied().map(str_bytes).collect()))
-    };
-    let request = DescribeConfigsRequest::default().with_resources(names.iter().map(resource).collect());
-    let mut results = client.call(&request)?.results;
+    let mut results = Admin::new(client).describe_configs(kind, names, keys, Extra::Nothing)?;
     // A topic may have been deleted since it was listed.
     results.retain(|result| result.error_code != ErrorCode::UnknownTopicOrPartition.code());
     for result in &results {

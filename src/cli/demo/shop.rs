@@ -12,9 +12,9 @@ use coreline_client::groups::Groups;
 use coreline_client::groups::share_reader::ShareReader;
 use coreline_client::leaders::{Leaders, Topics};
 use coreline_client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader};
-use coreline_client::settings::change_settings;
+use coreline_client::settings::Kind;
 use coreline_client::topic_changes::Mode;
-use coreline_client::{error_reason, now_ms};
+use coreline_client::{Admin, error_reason, now_ms};
 use coreline_connection::{
     Client, Compression, ConnectOptions, NewRecord, OffsetSpec, ProduceOptions, partition_of_key,
 };
@@ -36,8 +36,6 @@ const PARTITIONS: usize = 3;
 const BOOKKEEPING: &str = "bookkeeping";
 const UNBOOKED: &str = "dlq.payments";
 const BOOKKEEPERS: usize = 4;
-/// The resource type of a group's settings.
-const OF_GROUP: i8 = 32;
 
 const ORDER: &str = r#"{"type": "record", "name": "Order", "namespace": "shop", "fields": [
     {"name": "number", "type": "long"},
@@ -97,7 +95,9 @@ pub(super) fn open(address: &str, events: &Sender<Event>) -> Result<(), String> 
         ("errors.deadletterqueue.topic.name", Some(UNBOOKED)),
         ("errors.deadletterqueue.copy.record.enable", Some("true")),
     ];
-    if let Some(refusal) = change_settings(&mut client, OF_GROUP, BOOKKEEPING, queue.into_iter(), Mode::Apply)? {
+    if let Some(refusal) =
+        Admin::new(&mut client).change_settings(Kind::Group, BOOKKEEPING, queue.into_iter(), Mode::Apply)?
+    {
         return Err(format!("{BOOKKEEPING}: {}", error_reason(refusal.error_code, refusal.error_message.as_deref())));
     }
     let registry = Registry::open(address, options("shop"))?;

@@ -3,12 +3,12 @@
 //! The command keeps no state of its own. The cordon says that a drain is wanted, and each round requests the moves that are
 //! missing: those that a restart of the broker has dropped, too.
 
-use super::broker_disks::{Disks, Move, Replica};
 use super::next_steps::{steps, ties};
 use super::plan::plan;
 use crate::dry_run::DryRun;
 use crate::table::{lines, table};
 use crate::terminal::{Progress, note};
+use coreline_client::broker_disks::{Disks, Move, Replica};
 use coreline_client::each_node::NodeClient;
 use coreline_client::in_words::{bytes, counted, printable};
 use coreline_client::topic_changes::Mode;

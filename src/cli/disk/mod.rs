@@ -2,19 +2,19 @@
 //!
 //! | file | job |
 //! | --- | --- |
-//! | `broker_disks` | the log directories of one broker, and the requests about them |
 //! | `plan` | chooses a directory for each replica that must move; no I/O |
 //! | `drain` | carries a drain out, follows it, and cancels it |
 //! | `next_steps` | what is left to do after a drain; no I/O |
 
-mod broker_disks;
 mod drain;
 mod next_steps;
 mod plan;
+#[cfg(test)]
+mod samples;
 
 use super::CommonArgs;
 use super::table::{joined, table};
-use broker_disks::{Directory, Disks};
+use coreline_client::broker_disks::{Directory, Disks};
 use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_client::in_words::bytes;
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Says what ties a node to a drained directory, and how to remove the directory.
 
-use super::broker_disks::Disks;
 use crate::table::joined;
+use coreline_client::broker_disks::Disks;
 use coreline_config::CORDONED_KEY;
 
 /// Returns what the node still has in a directory without replicas: each with its name in JSON, and in words.
@@ -49,7 +49,7 @@ pub(super) fn steps(disks: &Disks, drained: usize) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::broker_disks::samples::disks;
+    use super::super::samples::disks;
     use super::*;
 
     #[test]

@@ -1,6 +1,6 @@
 //! Chooses another directory of the same broker for each replica of a directory that is drained.
 
-use super::broker_disks::{Disks, Move, Replica};
+use coreline_client::broker_disks::{Disks, Move, Replica};
 use coreline_client::in_words::{bytes, counted};
 use coreline_cluster::disks::choice::{Candidate, choose};
 use coreline_formats::protocol::topic_name::id_of_hidden;
@@ -85,7 +85,7 @@ pub(super) fn plan(disks: &Disks, drained: usize) -> Result<Vec<Move<'_>>, Strin
 
 #[cfg(test)]
 mod tests {
-    use super::super::broker_disks::samples::disks;
+    use super::super::samples::disks;
     use super::*;
     use coreline_formats::ids::TopicId;
     use coreline_formats::protocol::topic_name::hidden;

@@ -8,7 +8,8 @@ use super::java_exceptions::in_words;
 use super::{Failure, ToolResult, print};
 use bindings::{check, entries_by_resource, parse_principals, resources};
 use clap::Parser;
-use coreline_client::acls::{Bindings, Entry, Pattern, Resource, create, delete, describe};
+use coreline_client::Admin;
+use coreline_client::acls::{Bindings, Entry, Pattern, Resource};
 use coreline_client::in_words::printable;
 use coreline_client::quorum::connect_to_any;
 use coreline_connection::Client;
@@ -129,7 +130,7 @@ fn execute(args: &Args) -> Result<(), Failure> {
     let connect = || connect_to_any(brokers, controllers, &connect_options(args.command_config.as_deref())?);
     if args.list {
         let (wanted, principals) = (resources(&args.resources, false), parse_principals(&args.principal)?);
-        print(&listed(&describe(&mut connect()?, &wanted, in_words)?, &principals));
+        print(&listed(&Admin::new(&mut connect()?).describe_acls(&wanted, in_words)?, &principals));
         return Ok(());
     }
     let wanted = entries_by_resource(&args.resources, &args.entries, args.add)?;
@@ -162,15 +163,17 @@ fn shown(found: &Bindings, principal: Option<&str>) -> String {
 
 fn add(client: &mut Client, wanted: Bindings) -> Result<(), String> {
     for (resource, entries) in wanted {
-        let known =
-            describe(client, &BTreeSet::from([resource.clone()]), in_words)?.remove(&resource).unwrap_or_default();
+        let known = Admin::new(client)
+            .describe_acls(&BTreeSet::from([resource.clone()]), in_words)?
+            .remove(&resource)
+            .unwrap_or_default();
         for entry in entries.intersection(&known) {
             print(&format!("Acl (pattern={resource}, entry={entry}) already exists.\n"));
         }
         let new = &entries - &known;
         if !new.is_empty() {
             print(&format!("Adding ACLs for resource `{resource}`: \n {}\n\n", lines(new.iter())));
-            create(client, &resource, &new, in_words)?;
+            Admin::new(client).create_acls(&resource, &new, in_words)?;
         }
     }
     Ok(())
@@ -179,7 +182,7 @@ fn add(client: &mut Client, wanted: Bindings) -> Result<(), String> {
 fn remove(client: &mut Client, wanted: Bindings, is_forced: bool) -> Result<(), String> {
     for (resource, entries) in wanted {
         if is_forced || confirm(&question(&resource, &entries), &mut std::io::stdin().lock())? {
-            delete(client, &resource, &entries, in_words)?;
+            Admin::new(client).delete_acls(&resource, &entries, in_words)?;
         }
     }
     Ok(())

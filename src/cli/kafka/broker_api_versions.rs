@@ -4,9 +4,10 @@
 use super::client_config::ConnectionArgs;
 use super::{ToolResult, print};
 use clap::Parser;
+use coreline_client::Admin;
+use coreline_client::nodes::Listing;
 use coreline_connection::Client;
 use coreline_formats::protocol::Api;
-use kafka_protocol::messages::DescribeClusterRequest;
 use std::fmt::Write as _;
 
 /// Print the APIs and versions that the brokers support.
@@ -20,7 +21,7 @@ pub(super) struct Args {
 pub(super) fn run(args: &Args) -> ToolResult {
     let options = args.connection.options()?;
     let mut client = Client::connect(&args.connection.bootstrap_server, &options)?;
-    let mut brokers = client.call(&DescribeClusterRequest::default())?.brokers;
+    let mut brokers = Admin::new(&mut client).describe_cluster(Listing::ServingBrokers)?.brokers;
     brokers.sort_by_key(|b| b.broker_id.0);
     for broker in brokers {
         let address = format!("{}:{}", broker.host.as_str(), broker.port);

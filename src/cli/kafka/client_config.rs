@@ -14,10 +14,12 @@ pub(crate) use results::Part;
 use crate::client_security::read_security;
 use crate::config::load::ThisProcess;
 use crate::table::joined;
-use coreline_client::quorum::{connect_to_any, describe_controllers};
+use coreline_client::Admin;
+use coreline_client::nodes::Listing;
+use coreline_client::quorum::connect_to_any;
 use coreline_config::replace_variables_of_client;
 use coreline_connection::{Client, ConnectOptions, Security};
-use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
+use kafka_protocol::messages::DescribeClusterResponse;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -84,9 +86,9 @@ impl NodesArgs {
     /// Asks for the nodes of the cluster: the brokers, or the controllers.
     pub(super) fn describe_cluster(&self, client: &mut Client) -> Result<DescribeClusterResponse, String> {
         if self.are_controllers() {
-            return describe_controllers(client);
+            return Admin::new(client).describe_nodes(Listing::Controllers);
         }
-        Ok(client.call(&DescribeClusterRequest::default())?)
+        Ok(Admin::new(client).describe_cluster(Listing::ServingBrokers)?)
     }
 }
 

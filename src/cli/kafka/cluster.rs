@@ -4,16 +4,13 @@ use super::client_config::connect_options;
 use super::{ToolResult, print};
 use crate::table::{Layout, fixed};
 use clap::{Parser, Subcommand};
-use coreline_client::check_code;
+use coreline_client::nodes::Listing;
 use coreline_client::quorum::connect_to_any;
+use coreline_client::{Admin, check_code};
 use coreline_connection::{Client, ClientError};
+use kafka_protocol::messages::DescribeClusterResponse;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
-use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse, UnregisterBrokerRequest};
 use std::path::PathBuf;
-
-/// The endpoint types of DescribeCluster.
-const BROKERS: i8 = 1;
-const CONTROLLERS: i8 = 2;
 
 /// Print the cluster id and the endpoints of the nodes, and unregister brokers.
 #[derive(Debug, Parser)]
@@ -69,12 +66,12 @@ impl Nodes {
     }
 
     fn describe(&self, with_fenced: bool) -> Result<DescribeClusterResponse, String> {
-        let kind = if self.bootstrap_controller.is_some() { CONTROLLERS } else { BROKERS };
-        let request =
-            DescribeClusterRequest::default().with_endpoint_type(kind).with_include_fenced_brokers(with_fenced);
-        let response = self.connect()?.call(&request)?;
-        check_code(response.error_code, response.error_message.as_ref())?;
-        Ok(response)
+        let listing = match self.bootstrap_controller {
+            Some(_) => Listing::Controllers,
+            None if with_fenced => Listing::RegisteredBrokers,
+            None => Listing::ServingBrokers,
+        };
+        Admin::new(&mut self.connect()?).describe_nodes(listing)
     }
 }
 
@@ -100,7 +97,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
 }
 
 fn unregister(nodes: &Nodes, id: i32) -> ToolResult {
-    let response = match nodes.connect()?.call(&UnregisterBrokerRequest::default().with_broker_id(id.into())) {
+    let response = match Admin::new(&mut nodes.connect()?).unregister_broker(id) {
         Err(ClientError::Version { theirs: None, .. }) => {
             return Err("The target cluster does not support the broker unregistration API.".to_owned());
         }

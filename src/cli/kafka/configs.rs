@@ -14,16 +14,12 @@ use super::{ToolResult, print};
 use crate::secret_text::SecretText;
 use clap::{ArgGroup, Parser};
 use coreline_client::in_words::printable;
-use coreline_client::settings::change_settings;
+use coreline_client::settings::{Kind, is_set_on_entity};
 use coreline_client::topic_changes::Mode;
-use coreline_client::{check_code, error_message, str_bytes};
+use coreline_client::{Admin, error_message};
 use coreline_connection::{Client, ConnectOptions, host_port};
 use entities::{EntityArgs, EntityType};
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::describe_configs_response::{
-    DescribeConfigsResourceResult as Setting, DescribeConfigsResult,
-};
-use kafka_protocol::messages::{DescribeConfigsRequest, ListConfigResourcesRequest, ListGroupsRequest};
+use kafka_protocol::messages::ListGroupsRequest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -81,41 +77,21 @@ pub(crate) struct Changes {
     pub(crate) delete: Vec<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Topic,
-    Broker,
-    BrokerLogger,
-    ClientMetrics,
-    Group,
+/// Returns Kafka's name of a type, in the plural.
+const fn plural(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Topic => "topics",
+        Kind::Broker => "brokers",
+        Kind::BrokerLogger => "broker-loggers",
+        Kind::ClientMetrics => "client-metrics",
+        Kind::Group => "groups",
+    }
 }
 
-impl Kind {
-    pub(crate) const fn resource(self) -> i8 {
-        match self {
-            Self::Topic => 2,
-            Self::Broker => 4,
-            Self::BrokerLogger => 8,
-            Self::ClientMetrics => 16,
-            Self::Group => 32,
-        }
-    }
-
-    /// Returns Kafka's name of the type, in the plural.
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Topic => "topics",
-            Self::Broker => "brokers",
-            Self::BrokerLogger => "broker-loggers",
-            Self::ClientMetrics => "client-metrics",
-            Self::Group => "groups",
-        }
-    }
-
-    /// Returns the name as Kafka's tool prints it for one entity: without the last letter.
-    fn singular(self) -> &'static str {
-        &self.name()[..self.name().len() - 1]
-    }
+/// Returns the name as Kafka's tool prints it for one entity: without the last letter.
+fn singular(kind: Kind) -> &'static str {
+    let name = plural(kind);
+    &name[..name.len() - 1]
 }
 
 pub(super) fn run(args: &Args) -> ToolResult {
@@ -137,7 +113,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
     }
     let names = match name {
         Some(name) if !args.all && !all_names(&args.nodes, &mut client, &options, kind)?.contains(&name) => {
-            print(&format!("The {} '{name}' doesn't exist and doesn't have dynamic config.\n", kind.singular()));
+            print(&format!("The {} '{name}' doesn't exist and doesn't have dynamic config.\n", singular(kind)));
             return Ok(());
         }
         Some(name) => vec![name],
@@ -181,10 +157,10 @@ fn all_names(
             let ids: BTreeSet<i32> = response.brokers.iter().map(|b| b.broker_id.0).collect();
             ids.into_iter().map(|id| id.to_string()).chain([String::new()]).collect()
         }
-        Kind::ClientMetrics => configured(client, kind)?.into_iter().collect(),
+        Kind::ClientMetrics => Admin::new(client).configured(kind)?.into_iter().collect(),
         // Groups that exist, and groups that only have settings.
         Kind::Group => {
-            let mut names = configured(client, kind)?;
+            let mut names = Admin::new(client).configured(kind)?;
             for broker in nodes.describe_cluster(client)?.brokers {
                 let address = host_port(&broker.host, broker.port);
                 let there = Client::connect(&address, options)?.call(&ListGroupsRequest::default())?;
@@ -195,66 +171,18 @@ fn all_names(
     })
 }
 
-/// Returns the names of all entities of a type that have settings.
-fn configured(client: &mut Client, kind: Kind) -> Result<BTreeSet<String>, String> {
-    let request = ListConfigResourcesRequest::default().with_resource_types(vec![kind.resource()]);
-    Ok(client.call(&request)?.config_resources.iter().map(|r| r.resource_name.to_string()).collect())
-}
-
-/// Asks for the settings of an entity. The caller checks the error code.
-pub(crate) fn described(client: &mut Client, kind: Kind, name: &str) -> Result<DescribeConfigsResult, String> {
-    let resource =
-        DescribeConfigsResource::default().with_resource_type(kind.resource()).with_resource_name(str_bytes(name));
-    let request = DescribeConfigsRequest::default().with_resources(vec![resource]).with_include_synonyms(true);
-    Ok(client.call(&request)?.results.pop().ok_or("the DescribeConfigs response is empty")?)
-}
-
-/// Returns the settings of an entity, ordered by key.
-pub(crate) fn settings(client: &mut Client, kind: Kind, name: &str) -> Result<Vec<Setting>, String> {
-    let mut found = described(client, kind, name)?;
-    check_code(found.error_code, found.error_message.as_ref())?;
-    found.configs.sort_by(|a, b| a.name.cmp(&b.name));
-    Ok(found.configs)
-}
-
-/// Returns the key and the value of a setting; an empty value if it has none.
-pub(crate) fn key_and_value(setting: &Setting) -> (String, String) {
-    (setting.name.to_string(), setting.value.as_deref().unwrap_or_default().to_owned())
-}
-
-/// Returns the `cleanup.policy` of a topic.
-pub(crate) fn cleanup_policy(client: &mut Client, topic: &str) -> Result<String, String> {
-    let policy = settings(client, Kind::Topic, topic)?.into_iter().find(|one| one.name.as_str() == "cleanup.policy");
-    Ok(policy.map(|policy| key_and_value(&policy).1).unwrap_or_default())
-}
-
-/// True if the source of a value says that it was set on this entity, and is not inherited.
-pub(crate) fn is_set_on_entity(kind: Kind, name: &str, source: i8) -> bool {
-    match kind {
-        Kind::Topic => source == 1,
-        Kind::Broker if name.is_empty() => source == 3,
-        Kind::Broker => source == 2,
-        Kind::BrokerLogger => source == 6,
-        Kind::ClientMetrics => source == 7,
-        Kind::Group => source == 8,
-    }
-}
-
 fn source_name(source: i8) -> &'static str {
     usize::try_from(source - 1).ok().and_then(|i| SOURCES.get(i)).copied().unwrap_or("UNKNOWN")
 }
 
 fn describe(client: &mut Client, kind: Kind, name: &str, all: bool) -> ToolResult {
     let mut out = match name {
-        "" => format!("Default configs for {} in the cluster are:\n", kind.name()),
-        _ => format!(
-            "{} configs for {} {} are:\n",
-            if all { "All" } else { "Dynamic" },
-            kind.singular(),
-            printable(name)
-        ),
+        "" => format!("Default configs for {} in the cluster are:\n", plural(kind)),
+        _ => {
+            format!("{} configs for {} {} are:\n", if all { "All" } else { "Dynamic" }, singular(kind), printable(name))
+        }
     };
-    for c in settings(client, kind, name)? {
+    for c in Admin::new(client).settings(kind, name)? {
         if !all && !is_set_on_entity(kind, name, c.config_source) {
             continue;
         }
@@ -323,10 +251,10 @@ fn changes(args: &Args) -> Result<Changes, String> {
 fn alter(client: &mut Client, Changes { set, delete }: &Changes, kind: Kind, name: &str) -> ToolResult {
     let changes = set.iter().map(|(key, value)| (key.as_str(), Some(value.as_str())));
     let changes = changes.chain(delete.iter().map(|key| (key.as_str(), None)));
-    if let Some(refused) = change_settings(client, kind.resource(), name, changes, Mode::Apply)? {
+    if let Some(refused) = Admin::new(client).change_settings(kind, name, changes, Mode::Apply)? {
         return Err(error_message(refused.error_code, refused.error_message.as_ref()));
     }
-    print_completed(kind.name(), name);
+    print_completed(plural(kind), name);
     Ok(())
 }
 

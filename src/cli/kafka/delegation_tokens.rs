@@ -8,17 +8,12 @@ use crate::secret_text::SecretText;
 use crate::table::{Layout, fixed, joined};
 use bytes::Bytes;
 use clap::Parser;
-use coreline_client::str_bytes;
+use coreline_client::Admin;
+use coreline_client::tokens::Token;
 use coreline_connection::Client;
 use coreline_security::Principal;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use kafka_protocol::messages::create_delegation_token_request::CreatableRenewers;
-use kafka_protocol::messages::describe_delegation_token_request::DescribeDelegationTokenOwner;
-use kafka_protocol::messages::{
-    CreateDelegationTokenRequest, DescribeDelegationTokenRequest, ExpireDelegationTokenRequest,
-    RenewDelegationTokenRequest,
-};
 
 /// Create, renew, expire and describe delegation tokens.
 #[derive(Debug, Parser)]
@@ -58,17 +53,6 @@ pub(super) struct Args {
     hmac: Option<SecretText>,
 }
 
-/// A token, as the tool prints it. Times are milliseconds since the Unix epoch.
-#[derive(Debug)]
-struct Token {
-    id: String,
-    hmac: Bytes,
-    owner: Principal,
-    requester: Principal,
-    renewers: Vec<Principal>,
-    times: [i64; 3],
-}
-
 pub(super) fn run(args: &Args) -> ToolResult {
     check(args)?;
     let (owners, renewers) = (parse_principals(&args.owner_principal)?, parse_principals(&args.renewer_principal)?);
@@ -81,22 +65,15 @@ pub(super) fn run(args: &Args) -> ToolResult {
     let text = args.hmac.as_ref().map_or("", |hmac| hmac.0.as_str());
     let hmac: Bytes = base64::decode(text).ok_or("--hmac: expected base64, as printed by --create")?.into();
     let mut client = args.connection.connect()?;
-    let (done, code, until_ms) = if args.renew {
+    let (done, until_ms) = if args.renew {
         let period = args.renew_time_period.unwrap_or(-1);
         print(&format!("Calling renew token operation with hmac :{text} , renew-time-period :{period}\n"));
-        let request = RenewDelegationTokenRequest::default().with_hmac(hmac).with_renew_period_ms(period);
-        let answer = client.call(&request)?;
-        ("renew", answer.error_code, answer.expiry_timestamp_ms)
+        ("renew", Admin::new(&mut client).renew_token(hmac, period, in_words)?)
     } else {
         let period = args.expiry_time_period.unwrap_or(-1);
         print(&format!("Calling expire token operation with hmac :{text} , expire-time-period :{period}\n"));
-        let request = ExpireDelegationTokenRequest::default().with_hmac(hmac).with_expiry_time_period_ms(period);
-        let answer = client.call(&request)?;
-        ("expire", answer.error_code, answer.expiry_timestamp_ms)
+        ("expire", Admin::new(&mut client).expire_token(hmac, period, in_words)?)
     };
-    if code != 0 {
-        return Err(in_words(code, None));
-    }
     // As Kafka's tool, without an end of the line.
     print(&format!("Completed {done} operation. New expiry date : {}", date(until_ms)));
     Ok(())
@@ -148,29 +125,7 @@ fn create(client: &mut Client, args: &Args, owners: &[Principal], renewers: Vec<
     let lifetime = args.max_life_time_period.unwrap_or(-1);
     let shown = list(&renewers);
     print(&format!("Calling create token operation with renewers :{shown} , max-life-time-period :{lifetime}\n"));
-    let renewer = |renewer: &Principal| {
-        CreatableRenewers::default()
-            .with_principal_type(str_bytes(&renewer.kind))
-            .with_principal_name(str_bytes(&renewer.name))
-    };
-    let owner = owners.first();
-    let request = CreateDelegationTokenRequest::default()
-        .with_owner_principal_type(owner.map(|owner| str_bytes(&owner.kind)))
-        .with_owner_principal_name(owner.map(|owner| str_bytes(&owner.name)))
-        .with_renewers(renewers.iter().map(renewer).collect())
-        .with_max_lifetime_ms(lifetime);
-    let made = client.call(&request)?;
-    if made.error_code != 0 {
-        return Err(in_words(made.error_code, None));
-    }
-    let token = Token {
-        id: made.token_id.to_string(),
-        hmac: made.hmac,
-        owner: principal(&made.principal_type, &made.principal_name),
-        requester: principal(&made.token_requester_principal_type, &made.token_requester_principal_name),
-        renewers,
-        times: [made.issue_timestamp_ms, made.expiry_timestamp_ms, made.max_timestamp_ms],
-    };
+    let token = Admin::new(client).create_token(owners.first(), renewers, lifetime, in_words)?;
     let shown = table(std::slice::from_ref(&token));
     print(&format!("Created delegation token with tokenId : {}\n{shown}", token.id));
     Ok(())
@@ -184,34 +139,9 @@ fn describe(client: &mut Client, owners: &[Principal]) -> ToolResult {
     } else {
         print(&format!("Calling describe token operation for owners: {}\n", list(owners)));
     }
-    let owner = |owner: &Principal| {
-        DescribeDelegationTokenOwner::default()
-            .with_principal_type(str_bytes(&owner.kind))
-            .with_principal_name(str_bytes(&owner.name))
-    };
-    let owners = owners.iter().map(owner).collect();
-    let found = client.call(&DescribeDelegationTokenRequest::default().with_owners(Some(owners)))?;
-    if found.error_code != 0 {
-        return Err(in_words(found.error_code, None));
-    }
-    let tokens: Vec<Token> = found
-        .tokens
-        .into_iter()
-        .map(|token| Token {
-            id: token.token_id.to_string(),
-            hmac: token.hmac,
-            owner: principal(&token.principal_type, &token.principal_name),
-            requester: principal(&token.token_requester_principal_type, &token.token_requester_principal_name),
-            renewers: token.renewers.iter().map(|r| principal(&r.principal_type, &r.principal_name)).collect(),
-            times: [token.issue_timestamp, token.expiry_timestamp, token.max_timestamp],
-        })
-        .collect();
+    let tokens = Admin::new(client).describe_tokens(owners, in_words)?;
     print(&format!("Total number of tokens : {}{}", tokens.len(), table(&tokens)));
     Ok(())
-}
-
-fn principal(kind: &str, name: &str) -> Principal {
-    Principal { kind: kind.to_owned(), name: name.to_owned() }
 }
 
 /// Formats principals as Java prints a list.

@@ -2,15 +2,14 @@
 
 use super::client_config::ConnectionArgs;
 use super::java_exceptions::class_name;
-use super::{ToolResult, print, repeated};
+use super::{ToolResult, print};
 use crate::terminal::note;
 use crate::text_input::read_file;
 use clap::Parser;
-use coreline_client::topic_name;
+use coreline_client::topic_changes::FirstOffsets;
+use coreline_client::{Admin, repeated};
 use coreline_connection::{Client, ConnectOptions};
 use coreline_formats::error_code::ErrorCode;
-use kafka_protocol::messages::DeleteRecordsRequest;
-use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -32,8 +31,6 @@ type Wanted = (String, i32, i64);
 
 /// The new log start offset of each partition, or Kafka's error code.
 type Outcomes = BTreeMap<(String, i32), Result<i64, i16>>;
-
-const TIMEOUT_MS: i32 = 60_000;
 
 pub(super) fn run(args: &Args) -> ToolResult {
     let path = &args.offset_json_file;
@@ -96,12 +93,11 @@ fn parse(json: &str) -> Result<Vec<Wanted>, String> {
 /// Sends DeleteRecords to the leaders. The result leaves out partitions without a leader.
 fn delete(client: &mut Client, options: &ConnectOptions, wanted: &[Wanted]) -> Result<Outcomes, String> {
     let cluster = client.metadata(None)?;
-    let mut by_leader: BTreeMap<String, BTreeMap<String, Vec<DeleteRecordsPartition>>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<String, FirstOffsets<'_>> = BTreeMap::new();
     for (topic, index, offset) in wanted {
         let leader = cluster.leader_of(topic, *index);
         if let Some(address) = leader.and_then(|leader| cluster.address_of(leader)) {
-            let partition = DeleteRecordsPartition::default().with_partition_index(*index).with_offset(*offset);
-            by_leader.entry(address.to_owned()).or_default().entry(topic.clone()).or_default().push(partition);
+            by_leader.entry(address.to_owned()).or_default().entry(topic.as_str()).or_default().push((*index, *offset));
         }
     }
     let mut found = Outcomes::new();
@@ -109,21 +105,17 @@ fn delete(client: &mut Client, options: &ConnectOptions, wanted: &[Wanted]) -> R
         for (name, partitions) in &topics {
             // The outcome unless the broker answers. The outcomes of other brokers are printed in any case.
             let silent: Result<i64, i16> = Err(ErrorCode::NetworkException.code());
-            found.extend(partitions.iter().map(|p| ((name.clone(), p.partition_index), silent)));
+            found.extend(partitions.iter().map(|(index, _)| (((*name).to_owned(), *index), silent)));
         }
-        let topic = |(name, partitions): (String, Vec<DeleteRecordsPartition>)| {
-            DeleteRecordsTopic::default().with_name(topic_name(&name)).with_partitions(partitions)
-        };
-        let topics = topics.into_iter().map(topic).collect();
-        let request = DeleteRecordsRequest::default().with_topics(topics).with_timeout_ms(TIMEOUT_MS);
-        let response = match Client::connect(&address, options).and_then(|mut client| client.call(&request)) {
-            Ok(response) => response,
+        let connected = Client::connect(&address, options);
+        let results = match connected.and_then(|mut client| Admin::new(&mut client).delete_records(&topics)) {
+            Ok(results) => results,
             Err(error) => {
                 note(error);
                 continue;
             }
         };
-        for topic in &response.topics {
+        for topic in &results {
             for p in &topic.partitions {
                 let outcome = if p.error_code == 0 { Ok(p.low_watermark) } else { Err(p.error_code) };
                 found.insert((topic.name.0.to_string(), p.partition_index), outcome);

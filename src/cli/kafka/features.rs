@@ -1,23 +1,18 @@
 //! `kafka-features`: prints and changes the levels of a cluster's features.
 
 use super::client_config::{NodesArgs, connect_options};
-use super::release_versions::{feature_dependencies, find, level_name, levels, parse_level, version_mapping};
-use super::{TIMEOUT_MS, ToolResult, print};
+use super::{ToolResult, print};
 use clap::{Parser, Subcommand};
-use coreline_client::{check_code, error_message, str_bytes};
+use coreline_client::features::{UPGRADE, downgrade, leave_out_missing, levels_of_release, once_each};
+use coreline_client::release_versions::{dependencies, find, level_name, mapping, parse_level};
+use coreline_client::topic_changes::Mode;
+use coreline_client::{Admin, error_message};
 use coreline_cluster::controller::features::METADATA_VERSION;
 use coreline_connection::{Client, host_port};
-use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
-use kafka_protocol::messages::{
-    ApiVersionsRequest, ApiVersionsResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
-};
+use kafka_protocol::messages::{ApiVersionsResponse, UpdateFeaturesResponse};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::PathBuf;
-
-pub(crate) const UPGRADE: i8 = 1;
-const SAFE_DOWNGRADE: i8 = 2;
-const UNSAFE_DOWNGRADE: i8 = 3;
 
 /// Describe, upgrade and downgrade the feature levels of a cluster.
 #[derive(Debug, Parser)]
@@ -78,27 +73,27 @@ enum Command {
 
 /// The new levels.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Levels {
+struct Levels {
     /// Deprecated: the new metadata.version, such as 3.3-IV3.
     #[arg(long, value_name = "RELEASE")]
-    pub(crate) metadata: Option<String>,
+    metadata: Option<String>,
     /// Set all features to the levels of this release of Kafka. `version-mapping` prints them.
     #[arg(long, value_name = "RELEASE")]
-    pub(crate) release_version: Option<String>,
+    release_version: Option<String>,
     /// A feature with its new level, such as group.version=1; may be repeated.
     #[arg(long = "feature", value_name = "NAME=LEVEL")]
-    pub(crate) features: Vec<String>,
+    features: Vec<String>,
     /// Only check whether the levels can be changed.
     #[arg(long)]
-    pub(crate) dry_run: bool,
+    dry_run: bool,
 }
 
 /// What to do with some features.
-pub(crate) struct Update {
+struct Update {
     /// `upgrade`, `downgrade` or `disable`.
     operation: &'static str,
     upgrade_type: i8,
-    pub(crate) levels: BTreeMap<String, i16>,
+    levels: BTreeMap<String, i16>,
     /// True if these are the levels of a release of Kafka.
     of_release: bool,
     dry_run: bool,
@@ -106,14 +101,22 @@ pub(crate) struct Update {
 
 pub(super) fn run(args: &Args) -> ToolResult {
     let mut update = match &args.command {
-        Command::VersionMapping { release_version } => return version_mapping(release_version.as_deref()),
-        Command::FeatureDependencies { features } => return feature_dependencies(features),
+        Command::VersionMapping { release_version } => {
+            print(&mapping(release_version.as_deref())?);
+            return Ok(());
+        }
+        Command::FeatureDependencies { features } => {
+            for feature in features {
+                print(&dependencies(feature)?);
+            }
+            return Ok(());
+        }
         Command::Describe { node_id } => {
             let mut client = any_node(args)?;
             if let Some(id) = node_id {
                 client = node(args, &mut client, *id)?;
             }
-            print(&described(&features(&mut client)?));
+            print(&described(&Admin::new(&mut client).features()?));
             return Ok(());
         }
         Command::Upgrade(levels) => update("upgrade", UPGRADE, levels)?,
@@ -131,16 +134,14 @@ pub(super) fn run(args: &Args) -> ToolResult {
     }
     let mut client = any_node(args)?;
     if update.of_release {
-        leave_out_missing(&mut update.levels, &features(&mut client)?);
+        leave_out_missing(&mut update.levels, &Admin::new(&mut client).features()?);
     }
-    let (out, failed) = outcome(&update, &send(&mut client, &update)?);
+    let mode = if update.dry_run { Mode::ValidateOnly } else { Mode::Apply };
+    let response = Admin::new(&mut client).update_features(&update.levels, update.upgrade_type, mode)?;
+    let (out, failed) = outcome(&update, &response);
     print(&out);
     let count = update.levels.len();
     if failed { Err(format!("{count} out of {count} operation(s) failed.")) } else { Ok(()) }
-}
-
-pub(crate) const fn downgrade(may_lose_metadata: bool) -> i8 {
-    if may_lose_metadata { UNSAFE_DOWNGRADE } else { SAFE_DOWNGRADE }
 }
 
 /// Connects to any broker, or to the active controller.
@@ -158,15 +159,6 @@ fn node(args: &Args, client: &mut Client, id: i32) -> Result<Client, String> {
     let node = node.ok_or_else(|| format!("--node-id {id}: the cluster has no node with this id"))?;
     let options = connect_options(args.command_config.as_deref())?;
     Ok(Client::connect(&host_port(&node.host, node.port), options)?)
-}
-
-pub(crate) fn features(client: &mut Client) -> Result<ApiVersionsResponse, String> {
-    let request = ApiVersionsRequest::default()
-        .with_client_software_name(str_bytes("coreline"))
-        .with_client_software_version(str_bytes(env!("CARGO_PKG_VERSION")));
-    let response = client.call(&request)?;
-    check_code(response.error_code, None)?;
-    Ok(response)
 }
 
 fn described(response: &ApiVersionsResponse) -> String {
@@ -187,37 +179,12 @@ fn described(response: &ApiVersionsResponse) -> String {
     lines.concat()
 }
 
-/// Removes the levels of features that a cluster does not have: a single node has no `kraft.version`, and an older cluster would
-/// refuse all levels of the release.
-pub(crate) fn leave_out_missing(levels: &mut BTreeMap<String, i16>, response: &ApiVersionsResponse) {
-    let is_there = |name: &str| response.supported_features.iter().any(|feature| feature.name.as_str() == name);
-    levels.retain(|name, level| *level == 0 || is_there(name));
-}
-
-/// Collects levels, and refuses a feature that is there twice.
-fn once_each(all: impl Iterator<Item = Result<(String, i16), String>>) -> Result<BTreeMap<String, i16>, String> {
-    let mut levels = BTreeMap::new();
-    for one in all {
-        let (name, level) = one?;
-        if levels.insert(name.clone(), level).is_some() {
-            return Err(format!("Feature {name} was specified more than once."));
-        }
-    }
-    Ok(levels)
-}
-
-pub(crate) fn update(operation: &'static str, upgrade_type: i8, args: &Levels) -> Result<Update, String> {
+fn update(operation: &'static str, upgrade_type: i8, args: &Levels) -> Result<Update, String> {
     let new_levels = match &args.release_version {
         Some(_) if args.metadata.is_some() || !args.features.is_empty() => {
             return Err("Can not specify `release-version` with other feature flags.".to_owned());
         }
-        Some(release) => {
-            let metadata = find(release)?.level;
-            // As in Kafka, an upgrade leaves out features that the release does not turn on.
-            let others = levels(metadata).filter(|(_, level)| upgrade_type != UPGRADE || *level > 0);
-            let all = std::iter::once((METADATA_VERSION, metadata)).chain(others);
-            all.map(|(name, level)| (name.to_owned(), level)).collect()
-        }
+        Some(release) => levels_of_release(release, upgrade_type)?,
         None => {
             let metadata = args.metadata.as_ref().map(|release| {
                 print(" `metadata` flag is deprecated and may be removed in a future release.\n");
@@ -228,18 +195,6 @@ pub(crate) fn update(operation: &'static str, upgrade_type: i8, args: &Levels) -
     };
     let of_release = args.release_version.is_some();
     Ok(Update { operation, upgrade_type, levels: new_levels, of_release, dry_run: args.dry_run })
-}
-
-pub(crate) fn send(client: &mut Client, update: &Update) -> Result<UpdateFeaturesResponse, String> {
-    let key = |(name, level): (&String, &i16)| {
-        let key = FeatureUpdateKey::default().with_feature(str_bytes(name)).with_max_version_level(*level);
-        key.with_upgrade_type(update.upgrade_type)
-    };
-    let request = UpdateFeaturesRequest::default()
-        .with_timeout_ms(TIMEOUT_MS)
-        .with_feature_updates(update.levels.iter().map(key).collect())
-        .with_validate_only(update.dry_run);
-    Ok(client.call(&request)?)
 }
 
 /// Returns a line for each feature, and whether the update has failed. The broker updates all features or none.
@@ -264,6 +219,7 @@ fn outcome(update: &Update, response: &UpdateFeaturesResponse) -> (String, bool)
 #[cfg(test)]
 mod tests {
     use super::*;
+    use coreline_client::str_bytes;
     use kafka_protocol::messages::api_versions_response::{FinalizedFeatureKey, SupportedFeatureKey};
 
     fn parsed(args: &str) -> Result<Update, String> {

@@ -5,8 +5,8 @@ use super::java_exceptions::class_name;
 use super::{ToolResult, print};
 use crate::text_input::read_file;
 use clap::Parser;
-use coreline_client::elections::{ElectionType, Partitions, elect_leaders};
-use coreline_client::error_reason;
+use coreline_client::elections::{ElectionType, Partitions};
+use coreline_client::{Admin, error_reason};
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::elect_leaders_response::ElectLeadersResponse;
@@ -46,8 +46,8 @@ pub(super) struct Args {
 pub(super) fn run(args: &Args) -> ToolResult {
     let partitions = wanted(args)?;
     let options = connect_options(args.command_config.as_deref())?;
-    let response =
-        elect_leaders(&mut Client::connect(&args.bootstrap_server, options)?, args.election_type, partitions)?;
+    let response = Admin::new(&mut Client::connect(&args.bootstrap_server, options)?)
+        .elect_leaders(args.election_type, partitions)?;
     if response.error_code == ErrorCode::RequestTimedOut.code() {
         return Err("Timeout waiting for election results".to_owned());
     }

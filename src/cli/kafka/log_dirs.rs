@@ -5,11 +5,11 @@ use super::java_exceptions::in_words;
 use super::{ToolResult, print};
 use crate::table::joined;
 use clap::Parser;
-use coreline_client::{error_name, topic_name};
+use coreline_client::nodes::Listing;
+use coreline_client::{Admin, error_name};
 use coreline_connection::{Client, host_port};
 use coreline_formats::error_code::ErrorCode;
-use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use kafka_protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest, DescribeLogDirsResponse};
+use kafka_protocol::messages::DescribeLogDirsResponse;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ pub(super) struct Args {
 pub(super) fn run(args: &Args) -> ToolResult {
     let options = args.connection.options()?;
     let mut client = Client::connect(&args.connection.bootstrap_server, &options)?;
-    let response = client.call(&DescribeClusterRequest::default())?;
+    let response = Admin::new(&mut client).describe_cluster(Listing::ServingBrokers)?;
     let mut brokers: BTreeMap<i32, String> =
         response.brokers.iter().map(|b| (b.broker_id.0, host_port(&b.host, b.port))).collect();
     let unknown = joined(args.broker_list.iter().filter(|id| !brokers.contains_key(id)), ",");
@@ -58,13 +58,13 @@ fn directories(client: &mut Client, topics: &[String]) -> Result<Vec<Value>, Str
     let mut wanted = None;
     if !topics.is_empty() {
         let cluster = client.metadata(None)?;
-        let topic = |name: &String| {
-            let partitions = (0..).zip(&cluster.topics.get(name)?.leaders).map(|(index, _)| index).collect();
-            Some(DescribableLogDirTopic::default().with_topic(topic_name(name)).with_partitions(partitions))
-        };
-        wanted = Some(topics.iter().filter_map(topic).collect());
+        let known = topics.iter().filter_map(|name| {
+            let partitions: Vec<i32> = (0..).zip(&cluster.topics.get(name)?.leaders).map(|(index, _)| index).collect();
+            Some((name.as_str(), partitions))
+        });
+        wanted = Some(known.collect());
     }
-    let response = client.call(&DescribeLogDirsRequest::default().with_topics(wanted))?;
+    let response = Admin::new(client).describe_log_dirs(wanted)?;
     check(&response)?;
     let directory = |d: &kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult| {
         let partition =

@@ -6,8 +6,8 @@ use crate::client_security::connect_as;
 use crate::quorum::new_controller;
 use crate::table::{joined, tabbed};
 use clap::{Parser, Subcommand};
-use coreline_client::now_ms;
-use coreline_client::quorum::{Quorum, Replica, add_voter, listener_in_words, remove_voter};
+use coreline_client::quorum::{Quorum, Replica, listener_in_words};
+use coreline_client::{Admin, now_ms};
 use coreline_cluster::controller::voters::parse_directory_id;
 use coreline_config::BrokerConfig;
 use coreline_connection::ConnectOptions;
@@ -92,7 +92,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
         Command::RemoveController { controller_id, controller_directory_id, dry_run } => {
             let (id, directory) = (*controller_id, parse_voter(*controller_id, controller_directory_id)?);
             if !dry_run {
-                warn(remove_voter(&mut args.nodes.connect(&options(args)?)?, id, directory)?);
+                warn(Admin::new(&mut args.nodes.connect(&options(args)?)?).remove_voter(id, directory)?);
             }
             // Kafka prints both blanks.
             let done = if *dry_run { "DRY RUN of removing " } else { "Removed " };
@@ -122,7 +122,7 @@ fn add(args: &Args, dry_run: bool) -> Result<String, String> {
     let voter = new_controller::read(file)?;
     if !dry_run {
         let options = options_of_controller(args, file)?;
-        warn(add_voter(&mut args.nodes.connect(&options)?, &voter)?);
+        warn(Admin::new(&mut args.nodes.connect(&options)?).add_voter(&voter)?);
     }
     let listeners: Vec<String> = voter.listeners.iter().map(listener_in_words).collect();
     Ok(format!(

@@ -4,7 +4,7 @@
 //! Each tool is a file. The others are parts of tools: `client_config` has the settings that most of them take from
 //! property files, and `consumer_config` those of consumers; `console_output` and `message_formatter` belong to the
 //! console consumers, `group_tools` to the tools for groups,
-//! `date_format` to `kafka-consumer-perf-test`, and `release_versions` to `kafka-features` and `kafka-storage`;
+//! `date_format` to `kafka-consumer-perf-test`;
 //! `java_exceptions` names errors as Java does.
 
 pub(super) mod acls;
@@ -23,7 +23,7 @@ mod date_format;
 mod delegation_tokens;
 mod delete_records;
 mod dump_log;
-pub(super) mod features;
+mod features;
 mod get_offsets;
 mod group_tools;
 mod groups;
@@ -34,8 +34,7 @@ mod message_formatter;
 mod metadata_quorum;
 mod min_isr;
 mod producer_perf_test;
-pub(super) mod reassign_partitions;
-pub(super) mod release_versions;
+mod reassign_partitions;
 #[cfg(feature = "uring")]
 mod server_start;
 mod server_stop;
@@ -49,7 +48,6 @@ mod transactions;
 use crate::terminal::{self, note};
 use clap::{Command, CommandFactory, FromArgMatches};
 use coreline_client::leaders::regex_of_names;
-use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
@@ -189,17 +187,6 @@ fn print(out: &str) {
         note(problem);
         std::process::exit(1);
     }
-}
-
-/// Returns the items that occur more than once, each once.
-pub(super) fn repeated(items: impl Iterator<Item = String>) -> Vec<String> {
-    let (mut seen, mut twice) = (BTreeSet::new(), BTreeSet::new());
-    for item in items {
-        if !seen.insert(item.clone()) {
-            twice.insert(item);
-        }
-    }
-    twice.into_iter().collect()
 }
 
 /// A filter for names, as Kafka's tools read it: regular expressions, separated by commas, that match whole names. Spaces, and

@@ -1,31 +1,23 @@
 //! `kafka-reassign-partitions`: moves partitions to other brokers, and changes their number of replicas.
-//!
-//! | module | job |
-//! | --- | --- |
-//! | `json_files` | the files with topics and replicas |
-//! | `brokers` | the brokers, and their settings |
-//! | `throttles` | how much brokers may send and receive for replicas that move |
-//! | `directories` | the data directories of replicas |
-
-pub(crate) mod brokers;
-pub(crate) mod directories;
-pub(crate) mod json_files;
-pub(crate) mod throttles;
 
 use super::client_config::connect_options;
-use super::{Failure, ToolResult, print, repeated};
+use super::{Failure, ToolResult, print};
 use crate::table::joined;
+use crate::terminal::note;
 use crate::text_input::read_file;
 use crate::units::size;
-use brokers::Brokers;
 use clap::{ArgGroup, Parser};
 use coreline_client::groups::TopicPartition;
 use coreline_client::quorum::connect_to_any;
-use coreline_client::reassignments::{Reassignment, reassign, reassignments};
-use coreline_cluster::controller::replica_placement::{Candidate, place_replicas};
-use coreline_connection::{Client, Topic};
+use coreline_client::reassignments::Reassignment;
+use coreline_client::reassignments::brokers::Brokers;
+use coreline_client::reassignments::directories::{self, Place};
+use coreline_client::reassignments::plan::{Plan, Replica, in_words, parse_topics, propose, to_json};
+use coreline_client::reassignments::throttles::{self, Clearing};
+use coreline_client::{Admin, repeated};
+use coreline_cluster::controller::replica_placement::Candidate;
+use coreline_connection::Client;
 use coreline_formats::ids::BrokerId;
-use json_files::{Plan, Replica, Replicas, in_words, parse_topics, plural, to_json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -115,12 +107,12 @@ fn carry_out(args: &Args) -> Result<(), Failure> {
     let options = connect_options(args.command_config.as_deref())?;
     let mut client = connect_to_any(args.bootstrap_server.as_deref(), args.bootstrap_controller.as_deref(), &options)?;
     if args.list {
-        print(&listed(&reassignments(&mut client)?));
+        print(&listed(&Admin::new(&mut client).reassignments()?));
         return Ok(());
     }
     let brokers = match args.bootstrap_controller {
-        Some(_) => Brokers::of_controller(options),
-        None => Brokers::ask(&mut client, options)?,
+        Some(_) => Brokers::of_controller(options, note),
+        None => Brokers::ask(&mut client, options, note)?,
     };
     if args.generate {
         return generate(args, &mut client, &brokers);
@@ -156,19 +148,10 @@ fn listed(all: &BTreeMap<TopicPartition, Reassignment>) -> String {
     "Current partition reassignments:\n".to_owned() + &all.iter().map(line).collect::<String>()
 }
 
-/// Returns the replicas of all partitions of these topics. Unknown topics are left out.
-pub(crate) fn replicas_of_topics(client: &mut Client, topics: &BTreeSet<&str>) -> Result<Replicas, String> {
-    let wanted = client.metadata(None)?.topics.into_iter().filter(|(name, _)| topics.contains(name.as_str()));
-    let partitions = |(name, topic): (String, Topic)| {
-        (0..).zip(topic.replicas).map(move |(index, ids)| ((name.clone(), index), ids))
-    };
-    Ok(wanted.flat_map(partitions).collect())
-}
-
 fn generate(args: &Args, client: &mut Client, brokers: &Brokers) -> Result<(), Failure> {
     let topics = parse_topics(&read(args.topics_to_move_json_file.as_deref())?)?;
     let ids = broker_ids(args.broker_list.as_deref().unwrap_or_default())?;
-    let current = replicas_of_topics(client, &topics.iter().map(String::as_str).collect())?;
+    let current = Admin::new(client).replicas_of_topics(&topics.iter().map(String::as_str).collect())?;
     if let Some(missing) = topics.iter().find(|topic| !current.contains_key(&((*topic).clone(), 0))) {
         return Err(Failure::Error(format!("{UNKNOWN}: Topic {missing} not found.")));
     }
@@ -204,23 +187,9 @@ fn broker_ids(list: &str) -> Result<BTreeSet<i32>, String> {
     Err(format!("Broker list contains duplicate entries: [{}]", twice.join(", ")))
 }
 
-/// Places the partitions of topics anew, on these brokers only. As in Kafka, a topic keeps the number of replicas of
-/// its first partition.
-pub(crate) fn propose(current: &Replicas, brokers: &[Candidate<'_>]) -> Result<Replicas, String> {
-    let mut topics: BTreeMap<&str, Vec<&Vec<i32>>> = BTreeMap::new();
-    current.iter().for_each(|((topic, _), replicas)| topics.entry(topic).or_default().push(replicas));
-    let mut proposed = Replicas::new();
-    for (topic, partitions) in topics {
-        let placed = place_replicas(brokers, topic, &[], partitions.len(), partitions[0].len())?;
-        let placed = placed.into_iter().map(|replicas| replicas.into_iter().map(|id| id.0).collect());
-        proposed.extend((0..).zip(placed).map(|(index, replicas)| ((topic.to_owned(), index), replicas)));
-    }
-    Ok(proposed)
-}
-
 fn execute(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> Result<(), Failure> {
     plan.check()?;
-    let (wanted, going_on) = (plan.replicas(), reassignments(client)?);
+    let (wanted, going_on) = (plan.replicas(), Admin::new(client).reassignments()?);
     if !going_on.is_empty() && !args.additional {
         return Err(Failure::Plain(EXISTING.to_owned()));
     }
@@ -228,7 +197,7 @@ fn execute(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> 
     if let Some(unknown) = wanted.values().flatten().find(|id| !serving.contains(id)) {
         return Err(Failure::Error(format!("Unknown broker id {unknown}")));
     }
-    let mut now = replicas_of_topics(client, &wanted.keys().map(|(topic, _)| topic.as_str()).collect())?;
+    let mut now = Admin::new(client).replicas_of_topics(&wanted.keys().map(|(topic, _)| topic.as_str()).collect())?;
     now.retain(|partition, _| wanted.contains_key(partition));
     let missing: Vec<String> = wanted.keys().filter(|partition| !now.contains_key(*partition)).map(in_words).collect();
     if !missing.is_empty() {
@@ -252,9 +221,10 @@ fn execute(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> 
     if let Some(rate) = directory_throttle {
         let ids = plan.directories.keys().map(|(_, id)| *id).collect();
         throttles::throttle_directories(client, brokers, &ids, rate)?;
+        print(&format!("The replica-alter-dir throttle limit was set to {rate} B/s\n"));
     }
     let asked = wanted.into_iter().map(|(partition, replicas)| (partition, Some(replicas))).collect();
-    let refused = reassign(client, &asked, !args.disallow_replication_factor_change)?;
+    let refused = Admin::new(client).reassign(&asked, !args.disallow_replication_factor_change)?;
     if !refused.is_empty() {
         return Err(Failure::Plain(format!("Error reassigning partition(s):\n{}", reasons(&refused))));
     }
@@ -272,7 +242,7 @@ fn begin_moves(args: &Args, brokers: &Brokers, wanted: BTreeMap<Replica, String>
     if wanted.is_empty() {
         return Ok(());
     }
-    let left = directories::begin_moves(brokers, wanted, Duration::from_millis(args.timeout), print)?;
+    let left = directories::begin_moves(brokers, wanted, Duration::from_millis(args.timeout), print_move)?;
     if left.is_empty() {
         return Ok(());
     }
@@ -282,16 +252,16 @@ fn begin_moves(args: &Args, brokers: &Brokers, wanted: BTreeMap<Replica, String>
 }
 
 fn verify(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> Result<(), Failure> {
-    let (wanted, going_on) = (plan.replicas(), reassignments(client)?);
-    let now = replicas_of_topics(client, &wanted.keys().map(|(topic, _)| topic.as_str()).collect())?;
+    let (wanted, going_on) = (plan.replicas(), Admin::new(client).reassignments()?);
+    let now = Admin::new(client).replicas_of_topics(&wanted.keys().map(|(topic, _)| topic.as_str()).collect())?;
     print("Status of partition reassignment:\n");
     for (partition, replicas) in &wanted {
         let state = (going_on.contains_key(partition), now.get(partition).map_or(&[][..], Vec::as_slice));
         print(&format!("{}\n", status(partition, replicas, state)));
     }
-    let has_moved = directories::verify(brokers, &plan.directories)?;
+    let has_moved = verify_moves(brokers, &plan.directories)?;
     if going_on.is_empty() && has_moved && !args.preserve_throttles {
-        throttles::clear(client, brokers, &wanted, &throttles::ALL_RATES, print)?;
+        throttles::clear(client, brokers, &wanted, &throttles::ALL_RATES, print_clearing)?;
     }
     Ok(())
 }
@@ -312,13 +282,13 @@ fn status(partition: &TopicPartition, wanted: &[i32], (is_going_on, now): (bool,
 }
 
 fn cancel(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> Result<(), Failure> {
-    let (wanted, mut going_on) = (plan.replicas(), reassignments(client)?);
+    let (wanted, mut going_on) = (plan.replicas(), Admin::new(client).reassignments()?);
     going_on.retain(|partition, _| wanted.contains_key(partition));
     if going_on.is_empty() {
         print("None of the specified partition reassignments are active.\n");
     } else {
         let asked: BTreeMap<TopicPartition, Option<Vec<i32>>> = going_on.into_keys().map(|at| (at, None)).collect();
-        let refused = reassign(client, &asked, true)?;
+        let refused = Admin::new(client).reassign(&asked, true)?;
         if !refused.is_empty() {
             let (end, reasons) = (plural(refused.len()), reasons(&refused));
             return Err(Failure::Plain(format!("Error cancelling partition reassignment{end} for:\n{reasons}")));
@@ -335,14 +305,84 @@ fn cancel(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> R
         begin_moves(args, brokers, back)?;
     }
     if !args.preserve_throttles {
-        throttles::clear(client, brokers, &wanted, &throttles::ALL_RATES, print)?;
+        throttles::clear(client, brokers, &wanted, &throttles::ALL_RATES, print_clearing)?;
     }
     Ok(())
+}
+
+/// Returns a line about the move of a replica to the directory `wanted`, and true if the move has ended. The lines are
+/// those of Kafka's tool.
+fn progress(replica: &Replica, place: &Place, wanted: &str) -> (String, bool) {
+    let (partition, broker) = (in_words(&replica.0), replica.1);
+    match (&place.now, &place.next) {
+        (None, _) => {
+            let line = format!(
+                "Partition {partition} is not found in any live log dir on broker {broker}. There is likely an offline \
+                 log directory on the broker."
+            );
+            (line, false)
+        }
+        (Some(_), Some(next)) if next == wanted => {
+            (format!("Reassignment of replica {partition}-{broker} is still in progress."), false)
+        }
+        (Some(_), Some(next)) => {
+            let line = format!(
+                "Partition {partition} on broker {broker} is being moved to log dir {next} instead of {wanted}."
+            );
+            (line, false)
+        }
+        (Some(now), None) if now == wanted => {
+            (format!("Reassignment of replica {partition}-{broker} completed successfully."), true)
+        }
+        (Some(now), None) => {
+            let line =
+                format!("Partition {partition} on broker {broker} is not being moved from log dir {now} to {wanted}.");
+            (line, true)
+        }
+    }
+}
+
+/// Prints how far the moves to these directories are. Returns true if all have ended.
+fn verify_moves(brokers: &Brokers, wanted: &BTreeMap<Replica, String>) -> Result<bool, String> {
+    let places = directories::places(brokers, &directories::replicas_of(wanted))?;
+    let moves = wanted.iter().map(|(replica, directory)| (replica.1, replica, directory));
+    let mut moves: Vec<(i32, &Replica, &String)> = moves.collect();
+    moves.sort();
+    let moves = moves.into_iter();
+    let (lines, ended): (Vec<String>, Vec<bool>) =
+        moves.map(|(_, replica, directory)| progress(replica, &places[replica], directory)).unzip();
+    print(&format!("{}\n", lines.join("\n")));
+    Ok(ended.into_iter().all(|ended| ended))
+}
+
+fn print_move((partition, broker): &Replica, directory: &str) {
+    let partition = in_words(partition);
+    // With a blank at the end, as Kafka's tool.
+    print(&format!(
+        "Successfully started moving log directory to {directory} for replica {partition} with broker {broker} \n"
+    ));
+}
+
+fn print_clearing(step: Clearing<'_>) {
+    print(&match step {
+        Clearing::Brokers(ids) => {
+            format!("Clearing broker-level throttles on broker{} {}\n", plural(ids.len()), joined(ids, ","))
+        }
+        Clearing::Topics(topics) => {
+            format!("Clearing topic-level throttles on topic{} {}\n", plural(topics.len()), joined(topics, ","))
+        }
+    });
+}
+
+/// Returns the ending of a noun after a number: `s`, or nothing for 1.
+const fn plural(count: usize) -> &'static str {
+    if count == 1 { "" } else { "s" }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use coreline_client::reassignments::plan::Replicas;
 
     fn at(topic: &str, index: i32) -> TopicPartition {
         (topic.to_owned(), index)
@@ -412,6 +452,28 @@ mod tests {
             ),
         ] {
             assert_eq!(status(&at("a", 0), &[2, 1], state), expected);
+        }
+    }
+
+    #[test]
+    fn the_progress_of_a_move_is_told_as_kafkas_tool_does() {
+        let replica = (("t".to_owned(), 3), 1);
+        let place = |now: Option<&str>, next: Option<&str>| Place {
+            now: now.map(str::to_owned),
+            next: next.map(str::to_owned),
+        };
+        let lost = "Partition t-3 is not found in any live log dir on broker 1. There is likely an offline log \
+                    directory on the broker.";
+        let elsewhere = "Partition t-3 on broker 1 is being moved to log dir /c instead of /b.";
+        let table = [
+            (place(None, None), lost, false),
+            (place(Some("/a"), Some("/b")), "Reassignment of replica t-3-1 is still in progress.", false),
+            (place(Some("/a"), Some("/c")), elsewhere, false),
+            (place(Some("/b"), None), "Reassignment of replica t-3-1 completed successfully.", true),
+            (place(Some("/a"), None), "Partition t-3 on broker 1 is not being moved from log dir /a to /b.", true),
+        ];
+        for (place, line, has_ended) in table {
+            assert_eq!(progress(&replica, &place, "/b"), (line.to_owned(), has_ended));
         }
     }
 }

@@ -15,13 +15,13 @@ mod format;
 
 pub(crate) use add_disk::is_empty;
 
-use super::release_versions::{
-    feature_dependencies, find, levels, mapping, needed_metadata_version, or_newest, parse_level,
-};
 use super::{ToolResult, print};
 use crate::log::data_dir::{properties, random_bytes};
 use crate::start::{StartArgs, read_config};
 use clap::{Parser, Subcommand};
+use coreline_client::release_versions::{
+    dependencies, find, levels, mapping, needed_metadata_version, or_newest, parse_level,
+};
 use coreline_cluster::controller::features::METADATA_VERSION;
 use coreline_cluster::controller::meta_properties::new_id;
 use coreline_config::BrokerConfig;
@@ -92,7 +92,12 @@ pub(crate) fn output(args: &Args) -> Result<(String, bool), String> {
         (Command::VersionMapping { release_version }, false) => mapping(release_version.as_deref())?,
         (Command::VersionMapping { release_version }, true) => mapping_json(release_version.as_deref())?,
         // As in Kafka, each is printed before a later one is refused.
-        (Command::FeatureDependencies { features }, false) => feature_dependencies(features).map(|()| String::new())?,
+        (Command::FeatureDependencies { features }, false) => {
+            for feature in features {
+                print(&dependencies(feature)?);
+            }
+            String::new()
+        }
         (Command::FeatureDependencies { features }, true) => dependencies_json(features)?,
         (Command::RandomUuid, false) => format!("{}\n", new_id(random_bytes)),
         (Command::RandomUuid, true) => format!("{}\n", json!({ "id": new_id(random_bytes) })),

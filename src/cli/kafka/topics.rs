@@ -1,29 +1,23 @@
 //! `kafka-topics`: creates, lists, describes, alters and deletes topics.
 
 use super::client_config::ConnectionArgs;
-use super::configs::key_and_value;
 use super::min_isr::{Minimums, Standing};
-use super::{IncludeList, TIMEOUT_MS, ToolResult, print, repeated};
+use super::{IncludeList, ToolResult, print};
 use crate::table::joined;
 use crate::terminal::note;
 use clap::{ArgGroup, Parser};
 use coreline_client::in_words::printable;
-use coreline_client::reassignments::{Reassignment, visible_reassignments};
+use coreline_client::reassignments::Reassignment;
 use coreline_client::removed_brokers::RemovedBrokers;
-use coreline_client::settings::TOPIC;
-use coreline_client::topic_changes::delete_topics;
+use coreline_client::settings::{Extra, Kind, key_and_value};
+use coreline_client::topic_changes::{Mode, NewPartitions, NewTopic};
 use coreline_client::topic_partitions::{PARTITIONS_MAX, describe_topics};
-use coreline_client::{check_code, error_message, str_bytes, topic_name};
+use coreline_client::{Admin, check_code, error_message, repeated};
 use coreline_connection::Client;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
-use kafka_protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
-use kafka_protocol::messages::create_topics_request::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
-};
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponsePartition as Partition;
-use kafka_protocol::messages::{BrokerId, CreatePartitionsRequest, CreateTopicsRequest, DescribeConfigsRequest};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
@@ -184,31 +178,27 @@ fn create(client: &mut Client, args: &Args) -> ToolResult {
     if name.contains(['.', '_']) {
         print(&format!("{COLLISION}\n"));
     }
-    let mut topic = CreatableTopic::default()
-        .with_name(topic_name(name))
-        .with_num_partitions(args.partitions.unwrap_or(-1))
-        .with_replication_factor(args.replication_factor.unwrap_or(-1));
+    let mut topic = NewTopic {
+        name,
+        partitions: args.partitions.unwrap_or(-1),
+        replicas: args.replication_factor.unwrap_or(-1),
+        assignments: Vec::new(),
+        settings: Vec::new(),
+    };
     if let Some(list) = &args.replica_assignment {
         if args.partitions.is_some() {
             return Err("--replica-assignment determines the number of partitions: remove --partitions".to_owned());
         }
-        let partition = |(index, brokers): (usize, Vec<BrokerId>)| {
-            CreatableReplicaAssignment::default().with_partition_index(index as i32).with_broker_ids(brokers)
-        };
-        topic.assignments = assignments(list)?.into_iter().enumerate().map(partition).collect();
-        (topic.num_partitions, topic.replication_factor) = (-1, -1);
+        topic.assignments = assignments(list)?;
+        (topic.partitions, topic.replicas) = (-1, -1);
     }
     for setting in &args.config {
         let (key, value) = setting.split_once('=').ok_or(
             "requirement failed: Invalid topic config: all configs to be added must be in the format \"key=val\".",
         )?;
-        topic.configs.push(
-            CreatableTopicConfig::default().with_name(str_bytes(key.trim())).with_value(Some(str_bytes(value.trim()))),
-        );
+        topic.settings.push((key.trim(), value.trim()));
     }
-    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    let response = client.call(&request)?;
-    for topic in &response.topics {
+    for topic in Admin::new(client).create_topics(&[topic], Mode::Apply)? {
         match topic.error_code {
             0 => print(&format!("Created topic {name}.\n")),
             TOPIC_ALREADY_EXISTS if args.if_not_exists => {}
@@ -221,26 +211,25 @@ fn create(client: &mut Client, args: &Args) -> ToolResult {
 fn alter(client: &mut Client, args: &Args, names: &[String]) -> ToolResult {
     let count = args.partitions.unwrap_or_default();
     for name in names {
-        let mut topic = CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(count);
-        topic.assignments = match &args.replica_assignment {
+        let assigned = match &args.replica_assignment {
             None => None,
             Some(list) => {
                 // The list has all partitions, the request only the new ones.
                 let all = assignments(list)?;
                 let known = partitions_of(client, name)?.len();
-                let new = all.into_iter().skip(known);
-                Some(new.map(|brokers| CreatePartitionsAssignment::default().with_broker_ids(brokers)).collect())
+                Some(all.into_iter().skip(known).collect())
             }
         };
-        let request = CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-        let response = client.call(&request)?;
-        response.results.iter().try_for_each(|r| check_code(r.error_code, r.error_message.as_ref()))?;
+        let new = NewPartitions { topic: name, count, assignments: assigned };
+        let results = Admin::new(client).create_partitions(&[new], Mode::Apply)?;
+        results.iter().try_for_each(|r| check_code(r.error_code, r.error_message.as_ref()))?;
     }
     Ok(())
 }
 
 fn delete(client: &mut Client, names: &[String]) -> ToolResult {
-    Ok(delete_topics(client, names)?.iter().try_for_each(|r| check_code(r.error_code, r.error_message.as_ref()))?)
+    let results = Admin::new(client).delete_topics(names)?;
+    Ok(results.iter().try_for_each(|r| check_code(r.error_code, r.error_message.as_ref()))?)
 }
 
 fn partitions_of(client: &mut Client, name: &str) -> Result<Vec<Partition>, String> {
@@ -254,12 +243,8 @@ fn settings(
     names: &[String],
     with_defaults: bool,
 ) -> Result<BTreeMap<String, Vec<(String, String)>>, String> {
-    let resource =
-        |n: &String| DescribeConfigsResource::default().with_resource_type(TOPIC).with_resource_name(str_bytes(n));
-    let request = DescribeConfigsRequest::default().with_resources(names.iter().map(resource).collect());
-    let response = client.call(&request)?;
     let mut found = BTreeMap::new();
-    for result in response.results {
+    for result in Admin::new(client).describe_configs(Kind::Topic, names, Some(&[]), Extra::Nothing)? {
         check_code(result.error_code, result.error_message.as_ref())?;
         let own = result.configs.iter().filter(|c| with_defaults || c.config_source != DEFAULT_CONFIG);
 
@@ -291,7 +276,7 @@ fn describe(client: &mut Client, args: &Args) -> ToolResult {
         || args.at_min_isr_partitions;
     let counts_in_sync = args.under_min_isr_partitions || args.at_min_isr_partitions;
     // The default of `min.insync.replicas` differs between topics. The filters print no settings.
-    let (settings, going_on) = (settings(client, &names, counts_in_sync)?, visible_reassignments(client)?);
+    let (settings, going_on) = (settings(client, &names, counts_in_sync)?, Admin::new(client).visible_reassignments()?);
     let minimums = if counts_in_sync { Minimums::ask(client, settings.values())? } else { Minimums::default() };
     let (mut out, mut without_leader) = (String::new(), Vec::new());
     for topic in describe_topics(client, &names, args.partition_size_limit_per_response)? {

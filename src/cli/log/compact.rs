@@ -5,10 +5,9 @@ mod replicas;
 
 use super::CompactArgs;
 use crate::backup;
-use crate::kafka::configs::cleanup_policy;
 use crate::terminal::{self, Progress};
 use coreline_client::leaders::Leaders;
-use coreline_client::{error_name, error_reason};
+use coreline_client::{Admin, error_name, error_reason};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::compact_topic::{COPY_IN_BACKUPS, COPY_IN_DISABLED_BACKUPS, CompactedPartition};
@@ -24,7 +23,9 @@ pub(super) fn run(args: &CompactArgs) -> Result<bool, String> {
     let cluster = Leaders::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?;
     let mut compaction = Compaction::new(cluster, &args.topic, &args.partitions, !args.dry_run.is_on)?;
     // The broker checks the policy only when it begins.
-    if args.dry_run.is_on && !cleanup_policy(&mut args.common.connect(TIMEOUT)?, &args.topic)?.contains("compact") {
+    if args.dry_run.is_on
+        && !Admin::new(&mut args.common.connect(TIMEOUT)?).cleanup_policy(&args.topic)?.contains("compact")
+    {
         for Replica { state, .. } in
             compaction.partitions.values_mut().flatten().filter(|replica| replica.state.error_code == 0)
         {

@@ -2,10 +2,9 @@
 
 use crate::CommonArgs;
 use crate::kafka::client_config::options_of_file;
-use crate::kafka::configs::cleanup_policy;
 use crate::table::table;
 use coreline_client::leaders::Leaders;
-use coreline_client::{Trouble, check_code, error_name};
+use coreline_client::{Admin, Trouble, check_code, error_name};
 use coreline_cluster::controller::mirrors::{Extras, Link};
 use coreline_connection::OffsetSpec::{self, Earliest, Latest};
 use coreline_connection::{Client, ClientResult, FetchLimits, Positions};
@@ -77,7 +76,7 @@ impl Side<'_> {
 
     fn is_compacted(&mut self) -> Result<bool, String> {
         let node = self.leaders.of(self.topic, self.index)?;
-        let policy = cleanup_policy(self.leaders.client(node)?, self.topic);
+        let policy = Admin::new(self.leaders.client(node)?).cleanup_policy(self.topic);
         Ok(policy.inspect_err(|_| self.leaders.close(node))?.contains("compact"))
     }
 }

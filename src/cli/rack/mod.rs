@@ -7,13 +7,12 @@ pub(crate) mod report;
 
 use super::CommonArgs;
 use super::dry_run::DryRun;
-use super::kafka::configs::Kind;
 use super::table::lines;
 use super::terminal::note;
 use coreline_client::each_node::NodeClient;
-use coreline_client::error_reason;
 use coreline_client::in_words::counted;
-use coreline_client::settings::change_settings;
+use coreline_client::settings::Kind;
+use coreline_client::{Admin, error_reason};
 use coreline_config::racks::MIN_RACKS_CAP;
 use coreline_connection::ConnectOptions;
 use coreline_formats::error_code::ErrorCode;
@@ -76,7 +75,7 @@ pub(crate) fn run(args: &RackArgs) -> Result<String, String> {
     };
     let value = cap.map(|cap| cap.to_string());
     let change = [(MIN_RACKS_CAP, value.as_deref())].into_iter();
-    let refused = change_settings(&mut client, Kind::Broker.resource(), "", change, dry_run.mode());
+    let refused = Admin::new(&mut client).change_settings(Kind::Broker, "", change, dry_run.mode());
     if let Some(refused) = refused.map_err(|error| format!("{error}. {WITHOUT_QUORUM}"))? {
         let why = error_reason(refused.error_code, refused.error_message.as_deref());
         let is_outage =

@@ -5,8 +5,8 @@
 
 use crate::setting::settings_of_a_broker;
 use crate::table::shell_word;
-use coreline_client::acls::{self, Entry, Pattern, Resource};
-use coreline_client::{ClusterAccess, Trouble, error_reason};
+use coreline_client::acls::{Entry, Pattern, Resource};
+use coreline_client::{Admin, ClusterAccess, Trouble, error_reason};
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
 use coreline_security::Acl;
@@ -53,7 +53,7 @@ fn entry(acl: &Acl) -> Entry {
 /// Returns the ACLs that apply to a name. A cluster without an authorizer has none.
 fn about(client: &mut Client, name: &str) -> Result<BTreeSet<Entry>, Trouble> {
     let wanted = Resource { kind: ResourceKind::Topic.code(), name: name.to_owned(), pattern: Pattern::Match as i8 };
-    match acls::describe(client, &BTreeSet::from([wanted]), error_reason) {
+    match Admin::new(client).describe_acls(&BTreeSet::from([wanted]), error_reason) {
         Err(Trouble::Refused(code, _)) if code == ErrorCode::SecurityDisabled.code() => Ok(BTreeSet::new()),
         found => Ok(found?.into_values().flatten().collect()),
     }

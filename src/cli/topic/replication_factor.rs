@@ -1,10 +1,10 @@
 //! Another number of replicas for the partitions of a topic.
 
 use crate::dry_run::DryRun;
-use crate::kafka::configs::{Kind, key_and_value, settings};
+use coreline_client::Admin;
 use coreline_client::groups::TopicPartition;
-use coreline_client::reassignments::{Reassignments, reassign, reassignments};
-use coreline_client::status::registered_brokers;
+use coreline_client::reassignments::Reassignments;
+use coreline_client::settings::{Kind, key_and_value};
 use coreline_cluster::controller::leader_racks::LeaderRacks;
 use coreline_cluster::controller::replica_placement::{Candidate, check_factor};
 use coreline_cluster::controller::replication_factor::ReplicaChooser;
@@ -26,16 +26,16 @@ pub(super) fn change(
     factor: usize,
     dry_run: DryRun,
 ) -> Result<(), String> {
-    let (going_on, registered) = (reassignments(client)?, registered_brokers(client)?);
+    let (going_on, registered) = (Admin::new(client).reassignments()?, Admin::new(client).registered_brokers()?);
     // It is only a preference, so a user who may not describe the settings can still change the factor.
-    let own = settings(client, Kind::Topic, name).unwrap_or_default();
+    let own = Admin::new(client).settings(Kind::Topic, name).unwrap_or_default();
     let racks = own.iter().map(key_and_value).find(|(key, _)| key == LEADER_RACKS).unwrap_or_default().1;
     let wanted = plan((name, LeaderRacks::new(&racks)), metadata, (&going_on, registered.as_deref()), factor)
         .map_err(|why| format!("{name}: {why}"))?;
     if wanted.is_empty() || dry_run.is_on {
         return Ok(());
     }
-    match reassign(client, &wanted, true)?.into_iter().next() {
+    match Admin::new(client).reassign(&wanted, true)?.into_iter().next() {
         Some(((_, index), why)) => Err(format!("{name}-{index}: {why}")),
         None => Ok(()),
     }

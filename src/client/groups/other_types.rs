@@ -1,8 +1,8 @@
 //! Describes Streams groups and share groups in the terms of consumer groups: members with partitions.
 
 use super::{Description, Groups, Member, group_id, the_group};
-use crate::topic_changes::{check, delete_topics};
-use crate::{Trouble, check_code};
+use crate::topic_changes::check;
+use crate::{Admin, Trouble, check_code};
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::streams_group_describe_response::{DescribedGroup, TaskIds};
 use kafka_protocol::messages::{
@@ -74,8 +74,8 @@ impl Groups {
             return Ok(());
         }
         let (address, _) = self.cluster.coordinator(group)?;
-        let results =
-            delete_topics(self.cluster.connections.client_at(&address)?, &topics.iter().cloned().collect::<Vec<_>>())?;
+        let results = Admin::new(self.cluster.connections.client_at(&address)?)
+            .delete_topics(&topics.iter().cloned().collect::<Vec<_>>())?;
         let mut existing = results.iter().filter(|topic| topic.error_code != ErrorCode::UnknownTopicOrPartition.code());
         existing.try_for_each(|topic| {
             check(topic.name.as_ref().map_or("", |name| name.as_str()), topic.error_code, topic.error_message.as_ref())

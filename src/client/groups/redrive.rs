@@ -6,12 +6,11 @@ use super::Groups;
 use super::dead_letters::{self, DeadLetter, RecordId, Source};
 use crate::in_words::{counted, not_found, printable};
 use crate::leaders::{Leaders, may_find_leader};
-use crate::{ClusterAccess, Trouble, check_code, error_reason, str_bytes};
+use crate::settings::{Extra, Kind};
+use crate::{Admin, ClusterAccess, Trouble, check_code, error_reason};
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::share::redrive::{Letter, Position, RedriveRequest, Verdict};
-use kafka_protocol::messages::DescribeConfigsRequest;
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -19,8 +18,6 @@ use std::time::{Duration, Instant};
 use uuid::Uuid;
 
 const TOPIC_SETTING: &str = "errors.deadletterqueue.topic.name";
-/// The number of groups among the types of resources.
-const GROUP: i8 = 32;
 /// The pause after a round in which no letter has advanced.
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -118,10 +115,9 @@ pub struct Redrive {
 }
 
 fn dead_letter_topic(access: &ClusterAccess, group: &str) -> Result<String, Trouble> {
-    let resource = DescribeConfigsResource::default().with_resource_type(GROUP).with_resource_name(str_bytes(group));
-    let request = DescribeConfigsRequest::default().with_resources(vec![resource.with_configuration_keys(None)]);
-    let described =
-        Client::connect(&access.servers, &access.options)?.call(&request)?.results.pop().unwrap_or_default();
+    let mut client = Client::connect(&access.servers, &access.options)?;
+    let mut results = Admin::new(&mut client).describe_configs(Kind::Group, &[group], None, Extra::Nothing)?;
+    let described = results.pop().unwrap_or_default();
     check_code(described.error_code, described.error_message.as_ref())
         .map_err(|why| why.about(format_args!("failed to read the settings of {}", printable(group))))?;
     let name = described.configs.into_iter().find(|setting| setting.name.as_str() == TOPIC_SETTING);

@@ -6,13 +6,11 @@ use crate::answer::Refusal;
 use crate::app::{App, Work};
 use crate::request::Asked;
 use coreline_client::each_node::brokers;
-use coreline_client::settings::{BROKER, show_in_effect};
-use coreline_client::{Trouble, check_code, str_bytes};
+use coreline_client::settings::{Extra, Kind, show_in_effect};
+use coreline_client::{Admin, Trouble, check_code};
 use coreline_connection::Client;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
-use kafka_protocol::messages::DescribeConfigsRequest;
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use maud::{Html, html};
 
 const OF_TOPIC: i8 = 1;
@@ -37,12 +35,11 @@ impl Setting {
     }
 }
 
-pub(super) fn describe(client: &mut Client, kind: i8, name: &str) -> Result<Vec<Setting>, Trouble> {
-    let resource = DescribeConfigsResource::default().with_resource_type(kind).with_resource_name(str_bytes(name));
-    let request = DescribeConfigsRequest::default().with_resources(vec![resource]).with_include_documentation(true);
-    let mut found = client.call(&request)?.results.pop().ok_or("the DescribeConfigs response has no result")?;
+pub(super) fn describe(client: &mut Client, kind: Kind, name: &str) -> Result<Vec<Setting>, Trouble> {
+    let mut results = Admin::new(client).describe_configs(kind, &[name], Some(&[]), Extra::Documentation)?;
+    let mut found = results.pop().ok_or("the DescribeConfigs response has no result")?;
     check_code(found.error_code, found.error_message.as_ref())?;
-    if kind == BROKER {
+    if kind == Kind::Broker {
         show_in_effect(&mut found.configs);
     }
     let settings = found.configs.into_iter().map(|config| Setting {
@@ -62,7 +59,7 @@ pub(super) async fn page(app: &App, asked: &Asked, id: &str) -> Result<Page, Ref
     // Only the broker itself knows its configuration file.
     let ask = move |work: &Work| {
         let mut broker = brokers(&work.access, &[node])?.pop().ok_or("the broker is not registered")?;
-        describe(broker.client()?, BROKER, &node.to_string())
+        describe(broker.client()?, Kind::Broker, &node.to_string())
     };
     let (mut settings, wanted) = (app.on_thread(asked.user.asker(), ask).await?, asked.query().get("q"));
     settings.retain(|setting| setting.name.contains(wanted.unwrap_or_default()));

@@ -1,8 +1,8 @@
 //! Describes and changes the settings of a topic.
 
 use super::caller::{Caller, incomplete};
-use coreline_client::settings::TOPIC;
 use coreline_client::str_bytes;
+use coreline_config::resource_type::TOPIC;
 use coreline_rest_messages::ApiError;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;

@@ -11,10 +11,11 @@ use super::progress::{Place, Position, Writers};
 use super::replica::Replica;
 use super::{UserRequest, blocking, refuse, stopping};
 use coreline_client::leaders::{Leaders, trouble};
-use coreline_client::topic_changes::{Mode, create_topics};
+use coreline_client::settings::{Extra, Kind};
+use coreline_client::topic_changes::Mode;
 use coreline_client::topic_partitions::names_with_prefix;
 use coreline_client::transactions::Transactions;
-use coreline_client::{ClusterAccess, Trouble, error_reason, now_ms, settings, str_bytes};
+use coreline_client::{Admin, ClusterAccess, Trouble, error_reason, now_ms, str_bytes};
 use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_connection::{
     Cause, Client, Compression, NewRecord, OffsetSpec, ProduceOptions, ProduceRefusal, ProducerSequence,
@@ -24,9 +25,8 @@ use coreline_formats::log::local_schema_logs::{self, LocalLog};
 use coreline_formats::log::schema_ids::{SubjectMove, TOPIC};
 use coreline_registry::rest::RestAnswer;
 use coreline_registry::{Decision, Log, RestError, TopicRecord};
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
-use kafka_protocol::messages::{ApiVersionsResponse, DescribeConfigsRequest, OffsetForLeaderEpochRequest, TopicName};
+use kafka_protocol::messages::{ApiVersionsResponse, OffsetForLeaderEpochRequest, TopicName};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -149,7 +149,7 @@ fn create_topic(access: &ClusterAccess, name: &str, brokers: usize) -> Result<()
     let replicas = i16::try_from(brokers.clamp(1, REPLICAS_MAX)).unwrap_or(1);
     let settings = required_settings(name).iter().copied().chain([("max.message.bytes", MESSAGE_BYTES_MAX)]);
     let client = &mut Client::connect(&access.servers, &access.options).map_err(not_stored)?;
-    let made = create_topics(client, &[name.to_owned()], (1, replicas), settings, Mode::Apply)?.pop();
+    let made = Admin::new(client).create_equal_topics(&[name.to_owned()], (1, replicas), settings, Mode::Apply)?.pop();
     let made = made.ok_or_else(|| not_stored("the CreateTopics response does not have the topic"))?;
     let is_there = [ErrorCode::None, ErrorCode::TopicAlreadyExists].iter().any(|code| code.code() == made.error_code);
     if is_there {
@@ -181,15 +181,12 @@ fn create_successor(access: &ClusterAccess) -> Result<bool, NotMade> {
 /// Checks that a topic keeps its records: one that others have made may forget them after a week.
 fn check_settings(access: &ClusterAccess, name: &str) -> Result<(), String> {
     let required = required_settings(name);
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(settings::TOPIC)
-        .with_resource_name(str_bytes(name))
-        .with_configuration_keys(Some(required.iter().map(|(key, _)| str_bytes(key)).collect()));
-    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let response = Client::connect(&access.servers, &access.options)?.call(&request)?;
+    let keys: Vec<&str> = required.iter().map(|(key, _)| *key).collect();
+    let mut client = Client::connect(&access.servers, &access.options)?;
+    let results = Admin::new(&mut client).describe_configs(Kind::Topic, &[name], Some(&keys), Extra::Nothing)?;
     // Who may not read settings may still write.
     for (key, wanted) in required {
-        let config = response.results.iter().flat_map(|result| &result.configs).find(|it| it.name.as_str() == *key);
+        let config = results.iter().flat_map(|result| &result.configs).find(|it| it.name.as_str() == *key);
         if let Some(other) = config.and_then(|config| config.value.as_deref()).filter(|value| value != wanted) {
             return Err(format!(
                 "{name} has {key}={other} and would lose schemas; set it first: \

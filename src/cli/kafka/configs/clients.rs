@@ -6,26 +6,18 @@ use super::entities::{Entities, EntityType};
 use crate::kafka::java_exceptions::in_words;
 use crate::kafka::message_formatter::java_number;
 use crate::kafka::{ToolResult, print};
+use coreline_client::Admin;
 use coreline_client::in_words::printable;
-use coreline_client::quotas::change_quotas;
+use coreline_client::quotas::{CLIENT_ID, IP, QuotaFilter, USER};
 use coreline_client::topic_changes::Mode;
-use coreline_client::users::{change_credentials, credentials_of};
-use coreline_client::{check_code, str_bytes};
 use coreline_connection::Client;
 use coreline_security::Secret;
 use coreline_security::protocol::{Mechanism, ScramHash};
 use coreline_security::quota::QuotaKey;
 use coreline_security::scram::ITERATIONS;
-use kafka_protocol::messages::DescribeClientQuotasRequest;
-use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::describe_client_quotas_response::EntryData as Described;
 use std::fmt::Write as _;
 use std::num::NonZeroU32;
-
-/// How DescribeClientQuotas compares a part of an entity: its name, the default, or any.
-const EXACT: i8 = 0;
-const DEFAULT: i8 = 1;
-const SPECIFIED: i8 = 2;
 
 /// Returns the hash function of a mechanism of SCRAM; `None` for other keys.
 pub(super) fn scram_hash(key: &str) -> Option<ScramHash> {
@@ -36,24 +28,28 @@ pub(super) fn scram_hash(key: &str) -> Option<ScramHash> {
 }
 
 /// Returns the name of a part of an entity in the protocol, and in the tool's output.
-pub(crate) const fn part(kind: EntityType) -> (&'static str, &'static str) {
+const fn part(kind: EntityType) -> (&'static str, &'static str) {
     match kind {
-        EntityType::User => ("user", "user-principal"),
-        EntityType::Client => ("client-id", "client-id"),
-        _ => ("ip", "ip"),
+        EntityType::User => (USER, "user-principal"),
+        EntityType::Client => (CLIENT_ID, "client-id"),
+        _ => (IP, "ip"),
     }
+}
+
+fn filter_of(entities: &Entities) -> QuotaFilter {
+    QuotaFilter { types: entities.types.iter().map(|kind| part(*kind).0).collect(), names: entities.names.clone() }
 }
 
 /// Prints quotas, and the credentials of users.
 pub(super) fn describe(client: &mut Client, entities: &Entities) -> ToolResult {
-    let quotas = quotas_of(client, entities, true)?;
+    let quotas = Admin::new(client).quotas_of(&filter_of(entities), true)?;
     print(&quotas.iter().map(quota_line).collect::<String>());
     let names = &entities.names;
     if !entities.types.contains(&EntityType::User) || entities.types.len() > 1 || names.iter().any(String::is_empty) {
         return Ok(());
     }
     let mut out = String::new();
-    for (user, found) in credentials_of(client, names)? {
+    for (user, found) in Admin::new(client).credentials_of(names)? {
         let user = printable(&user);
         let _ = match found {
             Ok(credentials) => {
@@ -74,28 +70,6 @@ pub(super) fn describe(client: &mut Client, entities: &Entities) -> ToolResult {
     }
     print(&out);
     Ok(())
-}
-
-/// Returns the quotas of these entities. Unless `is_strict`, also those of entities that have further parts.
-pub(crate) fn quotas_of(
-    client: &mut Client,
-    Entities { types, names }: &Entities,
-    is_strict: bool,
-) -> Result<Vec<Described>, String> {
-    let names = names.iter().map(Some).chain(std::iter::repeat(None));
-    let component = |(kind, name): (&EntityType, Option<&String>)| {
-        let (match_type, name) = match name.map(String::as_str) {
-            None => (SPECIFIED, None),
-            Some("") => (DEFAULT, None),
-            Some(name) => (EXACT, Some(str_bytes(name))),
-        };
-        ComponentData::default().with_entity_type(str_bytes(part(*kind).0)).with_match_type(match_type).with_match(name)
-    };
-    let components = types.iter().zip(names).map(component).collect();
-    let response =
-        client.call(&DescribeClientQuotasRequest::default().with_components(components).with_strict(is_strict))?;
-    check_code(response.error_code, response.error_message.as_ref())?;
-    Ok(response.entries.unwrap_or_default())
 }
 
 fn quota_line(found: &Described) -> String {
@@ -121,7 +95,7 @@ pub(super) fn alter(client: &mut Client, entities: &Entities, changes: &Changes)
     if changes.set.keys().any(is_scram) || changes.delete.iter().any(is_scram) {
         alter_credentials(client, &entities.names[0], changes)?;
     } else {
-        alter_quotas(client, entities, changes, Mode::Apply)?;
+        Admin::new(client).set_and_delete_quotas(&filter_of(entities), &changes.set, &changes.delete, Mode::Apply)?;
     }
     super::print_completed(entities.types[0].name(), &entities.names[0]);
     Ok(())
@@ -167,38 +141,17 @@ fn check_keys(Entities { types, names }: &Entities, Changes { set, delete }: &Ch
     Ok(())
 }
 
-/// Sets and deletes quotas of one entity.
-pub(crate) fn alter_quotas(
-    client: &mut Client,
-    entities: &Entities,
-    Changes { set, delete }: &Changes,
-    mode: Mode,
-) -> ToolResult {
-    let known = quotas_of(client, entities, true)?;
-    let is_known =
-        |key: &&String| known.iter().flat_map(|entry| &entry.values).any(|value| value.key.as_str() == **key);
-    let unknown: Vec<&str> = delete.iter().filter(|key| !is_known(key)).map(String::as_str).collect();
-    if !unknown.is_empty() {
-        return Err(format!("Invalid config(s): {}", unknown.join(",")));
-    }
-    let mut ops = Vec::with_capacity(set.len() + delete.len());
-    for (key, text) in set {
-        let wrong = || format!("Cannot parse quota configuration value for {key}: {text}");
-        let value = text.trim().parse().map_err(|_| wrong())?;
-        ops.push((key.as_str(), Some(value)));
-    }
-    ops.extend(delete.iter().map(|key| (key.as_str(), None)));
-    let entity = entities.types.iter().zip(&entities.names).map(|(kind, name)| (part(*kind).0, name.as_str()));
-    Ok(change_quotas(client, entity, &ops, mode)?)
-}
-
 fn alter_credentials(client: &mut Client, user: &str, Changes { set, delete }: &Changes) -> ToolResult {
     let credential = |(key, text): (&String, &String)| {
         let (iterations, password) = parse_credential(key, text)?;
         Ok((scram_hash(key).expect("the keys are checked"), iterations, password))
     };
     let set = set.iter().map(credential).collect::<Result<Vec<_>, String>>()?;
-    Ok(change_credentials(client, user, &set, &delete.iter().filter_map(|key| scram_hash(key)).collect::<Vec<_>>())?)
+    Ok(Admin::new(client).change_credentials(
+        user,
+        &set,
+        &delete.iter().filter_map(|key| scram_hash(key)).collect::<Vec<_>>(),
+    )?)
 }
 
 /// Parses `iterations=8192,password=secret`; 4096 iterations without the first part.
@@ -220,6 +173,7 @@ fn parse_credential(mechanism: &str, text: &str) -> Result<(NonZeroU32, Secret),
 #[cfg(test)]
 mod tests {
     use super::*;
+    use coreline_client::str_bytes;
     use kafka_protocol::messages::describe_client_quotas_response::{EntityData, ValueData};
 
     #[test]

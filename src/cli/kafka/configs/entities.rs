@@ -1,7 +1,8 @@
 //! Whom or what a command of `kafka-configs` is about. The rules and messages are Kafka's.
 
-use super::Kind;
+use super::plural;
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use coreline_client::settings::Kind;
 use std::net::{IpAddr, ToSocketAddrs};
 
 /// A type of entities.
@@ -32,7 +33,7 @@ impl EntityType {
             Self::Client => "clients",
             Self::User => "users",
             Self::Ip => "ips",
-            Self::Resource(kind) => kind.name(),
+            Self::Resource(kind) => plural(kind),
         }
     }
 

@@ -5,13 +5,13 @@ use super::first_users::first_changes;
 use super::first_voters::{Flags, Purpose, purpose};
 use crate::dry_run::DryRun;
 use crate::kafka::ToolResult;
-use crate::kafka::release_versions::{find, level_name, levels, parse_level};
 use crate::log::data_dir::{
     META_PROPERTIES, METADATA, lock_unless_new, names, properties, random_bytes, topics, write_file,
 };
 use crate::log::node_directories::NodeDirectories;
 use crate::secret_text::SecretText;
 use bytes::Bytes;
+use coreline_client::release_versions::{find, level_name, levels, parse_level};
 use coreline_cluster::controller::MetadataRecord;
 use coreline_cluster::controller::features::{FEATURES, Feature, FeatureLevels, KRAFT_VERSION, METADATA_VERSION};
 use coreline_cluster::controller::format::{FIRST_USERS, NewDirectory, NewFile, first_records_file};

@@ -7,8 +7,8 @@ use super::{describe_one, is_read_only, output};
 use crate::CommonArgs;
 use crate::dry_run::DryRun;
 use crate::kafka::client_config::options_of_file;
-use crate::kafka::configs::{Kind, key_and_value, settings};
 use crate::terminal::note;
+use coreline_client::Admin;
 use coreline_client::fetched_records::Record;
 use coreline_client::groups::{Groups, TopicPartition};
 use coreline_client::in_words::counted;
@@ -17,6 +17,7 @@ use coreline_client::mirrors::describe;
 use coreline_client::offset_reset::{self, Offsets};
 use coreline_client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader, Start};
 use coreline_client::record_sender::{BUFFER_BYTES, LineError, SendOptions, Sender};
+use coreline_client::settings::{Kind, key_and_value};
 use coreline_connection::{Compression, ConnectOptions, NewRecord, OffsetSpec};
 use coreline_formats::protocol::mirror::{MirrorRow, TopicRow};
 use matching::{Fingerprint, Habits, Matcher, timestamp};
@@ -123,7 +124,7 @@ impl Side {
         self.partitions(&at.0)?;
         let leaders = self.reader.leaders();
         let node = leaders.of(&at.0, at.1)?;
-        let all = settings(leaders.client(node)?, Kind::Topic, &at.0)?;
+        let all = Admin::new(leaders.client(node)?).settings(Kind::Topic, &at.0)?;
         let has =
             |key: &str, part: &str| all.iter().map(key_and_value).any(|(k, value)| k == key && value.contains(part));
         Ok(Habits {

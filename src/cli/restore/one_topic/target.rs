@@ -5,18 +5,16 @@ use super::{Settings, rights};
 use coreline_client::groups::Groups;
 use coreline_client::in_words::{not_hosted, printable};
 use coreline_client::leaders::Leaders;
-use coreline_client::settings::{TOPIC, change_settings};
-use coreline_client::status::registered_brokers;
-use coreline_client::topic_changes::{Mode, check, create_topics};
-use coreline_client::{ClusterAccess, Outage, Trouble, call_coreline, str_bytes};
+use coreline_client::settings::{Extra, Kind};
+use coreline_client::topic_changes::{Mode, check};
+use coreline_client::{Admin, ClusterAccess, Outage, Trouble, call_coreline};
 use coreline_cluster::controller::object_store::production_of;
 use coreline_config::backup::RESTORING_FROM;
 use coreline_connection::{Client, Commit, commit_errors, commit_request, retry};
 use coreline_formats::error_code::ErrorCode as Code;
 use coreline_formats::protocol::backup::{RestoreRecordsRequest, RestoreRecordsResponse};
 use coreline_formats::protocol::retriable_errors::Cause;
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::{DescribeConfigsRequest, OffsetCommitResponse};
+use kafka_protocol::messages::OffsetCommitResponse;
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
@@ -70,8 +68,10 @@ impl Target {
         checked(call_coreline(&mut client, &RestoreRecordsRequest::default())?)?;
         let cluster = client.metadata(Some(&[name]))?;
         let id = cluster.topics.get(name).filter(|topic| topic.error_code == 0).map_or(Uuid::nil(), |topic| topic.id);
-        let brokers =
-            registered_brokers(&mut client)?.ok_or("the broker does not list the brokers that are down")?.len();
+        let brokers = Admin::new(&mut client)
+            .registered_brokers()?
+            .ok_or("the broker does not list the brokers that are down")?
+            .len();
         let is_rehearsal = cluster.id.as_deref().and_then(production_of).is_some();
         Ok(Self { access, name: name.to_owned(), id, brokers, is_rehearsal })
     }
@@ -82,10 +82,9 @@ impl Target {
 
     /// Returns the effective settings of the topic.
     pub(super) fn settings(&self) -> Result<Settings, String> {
-        let resource = DescribeConfigsResource::default().with_resource_type(TOPIC).with_configuration_keys(None);
-        let resources = vec![resource.with_resource_name(str_bytes(&self.name))];
-        let response = self.client()?.call(&DescribeConfigsRequest::default().with_resources(resources))?;
-        let found = response.results.first().ok_or_else(|| not_hosted("topic", &self.name))?;
+        let mut client = self.client()?;
+        let results = Admin::new(&mut client).describe_configs(Kind::Topic, &[&self.name], None, Extra::Nothing)?;
+        let found = results.first().ok_or_else(|| not_hosted("topic", &self.name))?;
         check(&self.name, found.error_code, found.error_message.as_ref())?;
         Ok(found
             .configs
@@ -118,7 +117,12 @@ impl Target {
     ) -> Result<Settings, String> {
         let shape = (i32::try_from(partitions).unwrap_or(i32::MAX), i16::try_from(replicas).unwrap_or(i16::MAX));
         let settings = settings.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        let created = create_topics(&mut self.client()?, std::slice::from_ref(&self.name), shape, settings, mode)?;
+        let created = Admin::new(&mut self.client()?).create_equal_topics(
+            std::slice::from_ref(&self.name),
+            shape,
+            settings,
+            mode,
+        )?;
         let created = created.first().ok_or("the broker has not created the topic")?;
         check(&self.name, created.error_code, created.error_message.as_ref())?;
         if mode == Mode::Apply {
@@ -192,7 +196,12 @@ impl Target {
 
     fn alter(&self, changes: &[(&str, Option<&str>)], mode: Mode) -> Result<(), String> {
         patiently(|| {
-            let refused = change_settings(&mut self.client()?, TOPIC, &self.name, changes.iter().copied(), mode)?;
+            let refused = Admin::new(&mut self.client()?).change_settings(
+                Kind::Topic,
+                &self.name,
+                changes.iter().copied(),
+                mode,
+            )?;
             refused.map_or(Ok(()), |refused| check(&self.name, refused.error_code, refused.error_message.as_ref()))
         })
     }

@@ -7,8 +7,8 @@ use crate::console::Tab;
 use crate::console::page_elements::{address, table};
 use crate::console::security::acls::{HEADINGS, cells};
 use crate::request::Params;
-use coreline_client::acls::{Entry, Resource, create, delete};
-use coreline_client::error_reason;
+use coreline_client::acls::{Entry, Resource};
+use coreline_client::{Admin, error_reason};
 use coreline_security::acl_binding::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind, WILDCARD};
 use coreline_security::acl_matching::check_host;
 use coreline_security::roles::ENABLE;
@@ -147,9 +147,9 @@ fn plan(input: &Input, adds: bool) -> Result<Plan, Refusal> {
         BTreeSet::from([Entry { principal, host, operation: operation.code(), permission: permission.code() }]);
     let apply = input.call(move |client| {
         if adds {
-            create(client, &resource, &entries, error_reason)
+            Admin::new(client).create_acls(&resource, &entries, error_reason)
         } else {
-            delete(client, &resource, &entries, error_reason).map(drop)
+            Admin::new(client).delete_acls(&resource, &entries, error_reason).map(drop)
         }
     });
     let plan = Plan::leading_to(address(&["console", "security", "acls"], &[]), effect, command, apply);

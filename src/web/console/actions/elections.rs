@@ -5,7 +5,8 @@ use super::{Action, Command, Field, Input, Needs, Plan, conflict};
 use crate::answer::Refusal;
 use crate::console::Tab;
 use crate::console::page_elements::{ROWS, address, table};
-use coreline_client::elections::{ElectionType, Partitions, elect_leaders};
+use coreline_client::Admin;
+use coreline_client::elections::{ElectionType, Partitions};
 use coreline_client::in_words::counted;
 use coreline_client::topic_changes::check;
 use coreline_cluster::controller::leader_racks::LeaderRacks;
@@ -100,7 +101,7 @@ fn plan(input: &Input) -> Result<Plan, Refusal> {
         partitions.entry(topic.to_owned()).or_default().insert(index);
     }
     let apply = input.call(move |client| {
-        let response = elect_leaders(client, election, Some(partitions))?;
+        let response = Admin::new(client).elect_leaders(election, Some(partitions))?;
         check("the election", response.error_code, None)?;
         response.replica_election_results.iter().try_for_each(|topic| {
             let mut results =

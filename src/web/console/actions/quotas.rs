@@ -6,7 +6,8 @@ use crate::answer::Refusal;
 use crate::console::Tab;
 use crate::console::page_elements::address;
 use crate::console::security::quotas::{DEFAULT, in_words};
-use coreline_client::quotas::{change_quotas, parse_key, parse_quota};
+use coreline_client::Admin;
+use coreline_client::quotas::{parse_key, parse_quota};
 use coreline_client::topic_changes::Mode;
 use coreline_security::acl_binding::Operation;
 use coreline_security::quota::{EntityPart, QuotaEntity};
@@ -81,8 +82,7 @@ fn plan(input: &Input, sets: bool) -> Result<Plan, Refusal> {
         parts.push((kind, if name == DEFAULT { String::new() } else { name.to_owned() }));
     }
     let apply = input.call(move |client| {
-        change_quotas(
-            client,
+        Admin::new(client).change_quotas(
             parts.iter().map(|(kind, name)| (*kind, name.as_str())),
             &[(key.name(), value)],
             Mode::Apply,

@@ -10,10 +10,11 @@ use crate::console::page_elements::{Mood, address, bytes, notice, number, table}
 use crate::console::settings::Setting;
 use crate::console::{Tab, settings};
 use crate::request::Params;
+use coreline_client::Admin;
 use coreline_client::in_words::counted;
 use coreline_client::leaders::Leaders;
-use coreline_client::settings::{TOPIC, change_settings};
-use coreline_client::topic_changes::{END, Mode, add_partitions, check, create_topics, delete_records, delete_topics};
+use coreline_client::settings::Kind;
+use coreline_client::topic_changes::{END, Mode, check, delete_records};
 use coreline_client::topic_volumes::{Volume, measure};
 use coreline_client::trash::lack_of_room;
 use coreline_cluster::controller::TopicImage;
@@ -108,7 +109,7 @@ pub(super) async fn current_settings(app: &App, user: &User, action: &Action, fo
         return Vec::new();
     };
     let described = app.on_thread(user.asker(), move |work| {
-        settings::describe(&mut Client::connect(&work.access.servers, &work.access.options)?, TOPIC, &topic)
+        settings::describe(&mut Client::connect(&work.access.servers, &work.access.options)?, Kind::Topic, &topic)
     });
     described.await.unwrap_or_default()
 }
@@ -121,8 +122,10 @@ async fn create(input: Input) -> Result<Plan, Refusal> {
         input.call(move |client| {
             let settings = settings.iter().map(|(key, value)| (key.as_str(), value.as_str()));
             let size = (partitions.unwrap_or(-1), replicas.unwrap_or(-1));
-            let result =
-                create_topics(client, &names, size, settings, mode)?.pop().ok_or("the response has no topic")?;
+            let result = Admin::new(client)
+                .create_equal_topics(&names, size, settings, mode)?
+                .pop()
+                .ok_or("the response has no topic")?;
             check(&names[0], result.error_code, result.error_message.as_ref()).map(|()| result)
         })
     };
@@ -175,7 +178,7 @@ async fn configure(input: Input) -> Result<Plan, Refusal> {
     let is_untiered = ends_tiering(&input.topic()?.configs, &changes);
     let held = if is_untiered { Some(contents(&input, &name).await?) } else { None };
     let topic = name.clone();
-    let current = input.call(move |client| settings::describe(client, TOPIC, &topic)).await?;
+    let current = input.call(move |client| settings::describe(client, Kind::Topic, &topic)).await?;
     let rows = changes.iter().map(|(key, value)| {
         let before = current.iter().find(|setting| setting.name == *key).and_then(|setting| setting.value.as_deref());
         [
@@ -190,9 +193,8 @@ async fn configure(input: Input) -> Result<Plan, Refusal> {
     };
     let (may_delete, topic) = (changes.iter().any(|(key, _)| decides(key)), name.clone());
     let apply = input.call(move |client| {
-        let refused = change_settings(
-            client,
-            TOPIC,
+        let refused = Admin::new(client).change_settings(
+            Kind::Topic,
             &topic,
             changes.iter().map(|(key, value)| (key.as_str(), value.as_deref())),
             Mode::Apply,
@@ -218,7 +220,7 @@ async fn grow(input: Input) -> Result<Plan, Refusal> {
     let count: i32 = input.form.optional("partitions")?.ok_or_else(missing)?;
     let send = |mode| {
         let name = name.clone();
-        input.call(move |client: &mut Client| add_partitions(client, &name, count, mode))
+        input.call(move |client: &mut Client| Admin::new(client).add_partitions(&name, count, mode))
     };
     send(Mode::ValidateOnly).await?;
     let effect = html! {
@@ -314,7 +316,7 @@ async fn delete(input: Input) -> Result<Plan, Refusal> {
     };
     let (command, names) = (Command::new("coreline topic delete").argument(&name), [name.clone()]);
     let apply = input.call(move |client| {
-        let results = delete_topics(client, &names)?;
+        let results = Admin::new(client).delete_topics(&names)?;
         results.iter().try_for_each(|result| check(&names[0], result.error_code, result.error_message.as_ref()))
     });
     let plan = Plan::leading_to(address(&["console", "topics"], &[]), effect, command, apply);

@@ -5,7 +5,8 @@ use super::{Action, Command, Field, Input, Needs, Plan, conflict};
 use crate::answer::Refusal;
 use crate::console::Tab;
 use crate::console::page_elements::address;
-use coreline_client::users::{self, Credentials, PASSWORD_BYTES_MAX, chosen, delete_credentials};
+use coreline_client::Admin;
+use coreline_client::users::{Credentials, PASSWORD_BYTES_MAX, chosen};
 use coreline_security::acl_binding::Operation;
 use coreline_security::{Mechanism, Secret};
 use maud::html;
@@ -48,7 +49,7 @@ pub(in crate::console) static DELETE: Action = Action {
 async fn user(input: &Input, is_new: bool) -> Result<(String, Credentials), Refusal> {
     let name = input.form.needed("user")?;
     let wanted = name.clone();
-    match input.call(move |client| users::credentials(client, &wanted)).await? {
+    match input.call(move |client| Admin::new(client).credentials(&wanted)).await? {
         Some(_) if is_new => Err(conflict(format!("user {name} already exists"))),
         None if !is_new => Err(Refusal::not_found(format!("user {name}"))),
         known => Ok((name, known.unwrap_or_default())),
@@ -78,7 +79,7 @@ async fn set_password(input: Input, is_new: bool) -> Result<Plan, Refusal> {
         Command::new(if is_new { "coreline user create" } else { "coreline user set-password" }).argument(&name);
     let apply = async move {
         let password = password(&input)?;
-        input.call(move |client| users::set_password(client, &name, &known, (&hashes, None), &password)).await
+        input.call(move |client| Admin::new(client).set_password(&name, &known, (&hashes, None), &password)).await
     };
     Ok(Plan::leading_to(address(&["console", "security"], &[]), effect, command, apply))
 }
@@ -87,7 +88,7 @@ async fn delete(input: Input) -> Result<Plan, Refusal> {
     let (name, known) = user(&input, false).await?;
     let effect = html! { p { "The SCRAM credentials of " strong.wrap { (name) } " will be deleted. Its ACLs and quotas remain." } };
     let (command, user) = (Command::new("coreline user delete").argument(&name), name.clone());
-    let apply = input.call(move |client| delete_credentials(client, &user, &chosen(&[], &known)));
+    let apply = input.call(move |client| Admin::new(client).delete_credentials(&user, &chosen(&[], &known)));
     let loss = if name == input.user.name() {
         "This is your own user: you will not be able to log in with its SCRAM password again."
     } else {

@@ -13,7 +13,7 @@ use crate::history::History;
 use crate::request::Asked;
 use coreline_client::Trouble;
 use coreline_client::partition_lookups::Size;
-use coreline_client::settings::TOPIC;
+use coreline_client::settings::Kind;
 use coreline_client::topic_use::{Use, Uses};
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_config::tiering::is_enabled;
@@ -46,14 +46,15 @@ fn ask(
     (sees_sizes, sees_settings): (bool, bool),
 ) -> Result<Details, Trouble> {
     let mut logs = Logs::open(&work.access, topic)?;
-    let needed = || Err(format!("viewing them requires an ACL that allows DESCRIBE_CONFIGS on TOPIC {topic}").into());
+    let needed =
+        || Err(format!("viewing them requires an ACL that allows DESCRIBE_CONFIGS on Kind::Topic {topic}").into());
     let Uses { mut topics, failures } = Uses::gather(&work.access, &[topic.to_owned()], sees_sizes)?;
     Ok(Details {
         used: topics.remove(topic).unwrap_or_default(),
         failures,
         // An open page asks again and again, and each refusal gets a line in the log.
         settings: if sees_settings {
-            describe(&mut Client::connect(&work.access.servers, &work.access.options)?, TOPIC, topic)
+            describe(&mut Client::connect(&work.access.servers, &work.access.options)?, Kind::Topic, topic)
         } else {
             needed()
         },

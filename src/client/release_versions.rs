@@ -1,7 +1,6 @@
-//! The feature levels that belong to Kafka's releases: `version-mapping` and `feature-dependencies` of `kafka-features`
-//! and `kafka-storage`.
+//! The feature levels that belong to Kafka's releases, and their dependencies. The texts are those of `kafka-features` and
+//! `kafka-storage`.
 
-use super::{ToolResult, print};
 use coreline_cluster::controller::features::{
     Feature, GROUP_VERSION, METADATA_VERSION, METADATA_VERSIONS, MetadataVersion,
 };
@@ -22,7 +21,7 @@ const DEPENDENCY: (&str, i16, i16) = ("eligible.leader.replicas.version", 1, 23)
 
 /// Finds the `metadata.version` of a release, which may be a name such as `4.0-IV3`, or a release such as `4.0` or
 /// `4.0.1`. Releases are those of the supported levels.
-pub(super) fn find(release: &str) -> Result<&'static MetadataVersion, String> {
+pub fn find(release: &str) -> Result<&'static MetadataVersion, String> {
     let mut parts = release.split('.');
     let (major, minor) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
     let key = if parts.next().is_some() { format!("{major}.{minor}") } else { release.to_owned() };
@@ -38,13 +37,13 @@ pub(super) fn find(release: &str) -> Result<&'static MetadataVersion, String> {
 }
 
 /// Returns the levels of the other features that a release with this `metadata.version` turns on.
-pub(super) fn levels(metadata: i16) -> impl Iterator<Item = (&'static str, i16)> {
+pub fn levels(metadata: i16) -> impl Iterator<Item = (&'static str, i16)> {
     let level = move |from: &[i16]| from.iter().filter(|from| **from <= metadata).map(|_| 1_i16).sum::<i16>();
     TURNED_ON.into_iter().map(move |(name, from)| (name, level(from)))
 }
 
 /// Returns the name of a level of `metadata.version`, and the number of any other feature's level.
-pub(crate) fn level_name(feature: &str, level: i16) -> String {
+pub fn level_name(feature: &str, level: i16) -> String {
     if feature != METADATA_VERSION {
         return level.to_string();
     }
@@ -53,7 +52,7 @@ pub(crate) fn level_name(feature: &str, level: i16) -> String {
 }
 
 /// Parses `feature=level`.
-pub(super) fn parse_level(text: &str) -> Result<(String, i16), String> {
+pub fn parse_level(text: &str) -> Result<(String, i16), String> {
     let refuse = |what: String| format!("Can't parse feature=level string {text}: {what}");
     let (name, level) = text.split_once('=').ok_or_else(|| refuse("equals sign not found.".to_owned()))?;
     let level = level.trim();
@@ -61,20 +60,14 @@ pub(super) fn parse_level(text: &str) -> Result<(String, i16), String> {
     Ok((name.trim().to_owned(), parsed))
 }
 
-/// Prints the levels of all features for a release; by default, for the newest that this version stands for.
-pub(super) fn version_mapping(release: Option<&str>) -> ToolResult {
-    print(&mapping(release)?);
-    Ok(())
-}
-
 /// Returns the name of a release; by default that of the newest that this version stands for.
-pub(super) fn or_newest(release: Option<&str>) -> String {
+pub fn or_newest(release: Option<&str>) -> String {
     let newest = || level_name(METADATA_VERSION, Feature::find(METADATA_VERSION).map_or(0, |feature| feature.max));
     release.map_or_else(newest, str::to_owned)
 }
 
-/// Returns what [`version_mapping`] prints.
-pub(super) fn mapping(release: Option<&str>) -> Result<String, String> {
+/// Lists the levels of all features for a release; by default, for the newest that this version stands for.
+pub fn mapping(release: Option<&str>) -> Result<String, String> {
     let release = or_newest(release);
     let metadata = find(&release)?.level;
     let mut out = format!("metadata.version={metadata} ({release})\n");
@@ -84,15 +77,8 @@ pub(super) fn mapping(release: Option<&str>) -> Result<String, String> {
     Ok(out)
 }
 
-/// Prints which other levels each of these feature levels needs.
-pub(super) fn feature_dependencies(features: &[String]) -> ToolResult {
-    features.iter().try_for_each(|feature| {
-        print(&dependencies(feature)?);
-        Ok(())
-    })
-}
-
-fn dependencies(feature: &str) -> Result<String, String> {
+/// Says which other levels a feature level needs.
+pub fn dependencies(feature: &str) -> Result<String, String> {
     let (name, level) = parse_level(feature)?;
     let metadata = |level: i16| level_name(METADATA_VERSION, level);
     Ok(match needed_metadata_version(&name, level)? {
@@ -103,7 +89,7 @@ fn dependencies(feature: &str) -> Result<String, String> {
 }
 
 /// Returns the level of `metadata.version` that a feature level needs, if the lowest is not enough.
-pub(super) fn needed_metadata_version(name: &str, level: i16) -> Result<Option<i16>, String> {
+pub fn needed_metadata_version(name: &str, level: i16) -> Result<Option<i16>, String> {
     if name == METADATA_VERSION {
         let is_known = METADATA_VERSIONS.iter().any(|version| version.level == level);
         return if is_known { Ok(None) } else { Err(format!("Unknown metadata.version {level}")) };

@@ -1,19 +1,16 @@
 //! The log directories of one broker with their replicas, and the requests that change them.
 
-use crate::kafka::configs::{Kind, settings};
-use crate::table::joined;
-use coreline_client::in_words::not_found;
-use coreline_client::settings::change_settings;
-use coreline_client::topic_changes::Mode;
-use coreline_client::{Trouble, error_reason, grouped, str_bytes, topic_name};
+use super::in_words::not_found;
+use super::log_dirs::Destination;
+use super::settings::Kind;
+use super::topic_changes::Mode;
+use super::{Admin, Trouble, error_reason, grouped};
 use coreline_cluster::disks::ALL_REPLICAS_TAG;
 use coreline_config::deletion::MIN_FREE_PERCENT;
 use coreline_config::{CORDONED_KEY, is_same_path};
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
-use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
-use kafka_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -22,55 +19,55 @@ const MOVES_PER_REQUEST: usize = 1000;
 
 /// A directory of `log.dirs`.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Directory {
+pub struct Directory {
     /// The absolute path.
-    pub(super) path: String,
+    pub path: String,
     /// The path as `log.dirs` has it, which is how `cordoned.log.dirs` must name it.
-    pub(super) configured: String,
-    pub(super) is_online: bool,
-    pub(super) is_cordoned: bool,
-    pub(super) has_metadata: bool,
-    pub(super) free_bytes: u64,
-    pub(super) size_bytes: u64,
+    pub configured: String,
+    pub is_online: bool,
+    pub is_cordoned: bool,
+    pub has_metadata: bool,
+    pub free_bytes: u64,
+    pub size_bytes: u64,
 }
 
 /// A replica on a disk that is online. Directories are given by their position in `log.dirs`.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Replica {
+pub struct Replica {
     /// For a topic in the trash, its hidden name.
-    pub(super) topic: String,
-    pub(super) index: i32,
+    pub topic: String,
+    pub index: i32,
     /// 0 if the broker cannot read it.
-    pub(super) bytes: u64,
-    pub(super) dir: usize,
+    pub bytes: u64,
+    pub dir: usize,
     /// The directory to which it is being copied.
-    pub(super) next: Option<usize>,
-    pub(super) copied_bytes: u64,
+    pub next: Option<usize>,
+    pub copied_bytes: u64,
 }
 
 impl Replica {
-    pub(super) fn name(&self) -> String {
+    pub fn name(&self) -> String {
         format!("{}-{}", self.topic, self.index)
     }
 
-    pub(super) const fn missing_bytes(&self) -> u64 {
+    pub const fn missing_bytes(&self) -> u64 {
         self.bytes.saturating_sub(self.copied_bytes)
     }
 }
 
 /// A replica, and the directory that it should be in.
-pub(super) type Move<'a> = (&'a Replica, usize);
+pub type Move<'a> = (&'a Replica, usize);
 
 /// What a broker has said about its disks.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Disks {
-    pub(super) broker: i32,
-    pub(super) dirs: Vec<Directory>,
-    pub(super) replicas: Vec<Replica>,
+pub struct Disks {
+    pub broker: i32,
+    pub dirs: Vec<Directory>,
+    pub replicas: Vec<Replica>,
     /// False if the broker is too old to list the replicas that it cannot read, or that are in the trash.
-    pub(super) is_complete: bool,
+    pub is_complete: bool,
     /// Below this share of free space, a disk makes the broker purge topics from the trash.
-    pub(super) purge_percent: u64,
+    pub purge_percent: u64,
 }
 
 fn items(list: &str) -> impl Iterator<Item = &str> {
@@ -100,13 +97,12 @@ fn replicas_of(results: &[DescribeLogDirsResult]) -> Vec<Replica> {
 
 impl Disks {
     /// Asks a broker. The cordons are read last, so whoever sees the moves of a cancelled drain end also sees its cordon gone.
-    pub(super) fn read(broker: i32, client: &mut Client) -> Result<Self, Trouble> {
-        let request = DescribeLogDirsRequest::default().with_topics(None);
-        let response = client.call(&request.with_unknown_tagged_field(ALL_REPLICAS_TAG, Default::default()))?;
+    pub fn read(broker: i32, client: &mut Client) -> Result<Self, Trouble> {
+        let response = Admin::new(client).describe_all_replicas()?;
         if response.error_code != 0 {
             return Err(Trouble::with_reason(response.error_code, None));
         }
-        let all = settings(client, Kind::Broker, &broker.to_string()).map_err(Trouble::Passing)?;
+        let all = Admin::new(client).settings(Kind::Broker, &broker.to_string()).map_err(Trouble::Passing)?;
         let setting = |key: &str| {
             all.iter().find(|one| one.name.as_str() == key).and_then(|one| one.value.as_deref()).unwrap_or_default()
         };
@@ -137,53 +133,47 @@ impl Disks {
     }
 
     /// Returns the position of the directory that a user has named.
-    pub(super) fn find(&self, path: &Path) -> Result<usize, String> {
+    pub fn find(&self, path: &Path) -> Result<usize, String> {
         let is_named =
             |dir: &Directory| [&dir.path, &dir.configured].iter().any(|own| is_same_path(Path::new(own), path));
         self.dirs.iter().position(is_named).ok_or_else(|| {
-            let known = joined(self.dirs.iter().map(|dir| &dir.path), ", ");
+            let known = Vec::from_iter(self.dirs.iter().map(|dir| dir.path.as_str())).join(", ");
             format!("{}: broker {} has {known}", not_found("log directory", path.display()), self.broker)
         })
     }
 
-    pub(super) fn on(&self, dir: usize) -> impl Iterator<Item = &Replica> {
+    pub fn on(&self, dir: usize) -> impl Iterator<Item = &Replica> {
         self.replicas.iter().filter(move |replica| replica.dir == dir)
     }
 
-    pub(super) fn bytes_on(&self, dir: usize) -> u64 {
+    pub fn bytes_on(&self, dir: usize) -> u64 {
         self.on(dir).map(|replica| replica.bytes).sum()
     }
 
     /// Returns the value of `cordoned.log.dirs` with or without one directory. It names none that has left `log.dirs`, because
     /// the broker would refuse that.
-    pub(super) fn cordons(&self, dir: usize, is_cordoned: bool) -> String {
+    pub fn cordons(&self, dir: usize, is_cordoned: bool) -> String {
         let all =
             self.dirs.iter().enumerate().filter(|(at, each)| if *at == dir { is_cordoned } else { each.is_cordoned });
-        joined(all.map(|(_, each)| &each.configured), ",")
+        Vec::from_iter(all.map(|(_, each)| each.configured.as_str())).join(",")
     }
 
     /// Sets `cordoned.log.dirs`, or resets it to the value in the broker's file.
-    pub(super) fn set_cordons(&self, client: &mut Client, value: Option<&str>, mode: Mode) -> Result<(), String> {
+    pub fn set_cordons(&self, client: &mut Client, value: Option<&str>, mode: Mode) -> Result<(), String> {
         let (name, change) = (self.broker.to_string(), std::iter::once((CORDONED_KEY, value)));
-        match change_settings(client, Kind::Broker.resource(), &name, change, mode)? {
+        match Admin::new(client).change_settings(Kind::Broker, &name, change, mode)? {
             None => Ok(()),
             Some(refused) => Err(error_reason(refused.error_code, refused.error_message.as_deref())),
         }
     }
 
     /// Asks the broker for moves. One to the directory that has the replica cancels an earlier one.
-    pub(super) fn request(&self, client: &mut Client, moves: &[Move<'_>]) -> Result<(), Trouble> {
-        let topic = |replica: &Replica| {
-            AlterReplicaLogDirTopic::default()
-                .with_name(topic_name(&replica.topic))
-                .with_partitions(vec![replica.index])
-        };
+    pub fn request(&self, client: &mut Client, moves: &[Move<'_>]) -> Result<(), Trouble> {
         for some in moves.chunks(MOVES_PER_REQUEST) {
-            let dirs = grouped(some.iter().map(|(replica, to)| (*to, topic(replica)))).into_iter();
-            let dirs = dirs.map(|(to, topics)| {
-                AlterReplicaLogDir::default().with_path(str_bytes(&self.dirs[to].path)).with_topics(topics)
-            });
-            for topic in client.call(&AlterReplicaLogDirsRequest::default().with_dirs(dirs.collect()))?.results {
+            let dirs = grouped(some.iter().map(|(replica, to)| (*to, (replica.topic.as_str(), replica.index))));
+            let dirs =
+                dirs.into_iter().map(|(to, partitions)| Destination { directory: &self.dirs[to].path, partitions });
+            for topic in Admin::new(client).move_replicas(&dirs.collect::<Vec<_>>())? {
                 for partition in &topic.partitions {
                     match ErrorCode::from_code(partition.error_code) {
                         // The replica may have left the broker meanwhile, or its topic may have been deleted.
@@ -199,26 +189,5 @@ impl Disks {
             }
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-pub(super) mod samples {
-    use super::*;
-
-    /// Returns the directories /0, /1, … of 1,000 bytes with this much free space, and replicas of these sizes in the first.
-    pub(in super::super) fn disks(free_bytes: &[u64], sizes: &[u64]) -> Disks {
-        let directory = |(at, free_bytes): (usize, &u64)| Directory {
-            path: format!("/{at}"),
-            configured: format!("/{at}"),
-            is_online: true,
-            free_bytes: *free_bytes,
-            size_bytes: 1000,
-            ..Directory::default()
-        };
-        let replica =
-            |(index, bytes): (i32, &u64)| Replica { topic: "t".to_owned(), index, bytes: *bytes, ..Replica::default() };
-        let (dirs, replicas) = (free_bytes.iter().enumerate().map(directory), (0..).zip(sizes).map(replica));
-        Disks { broker: 1, dirs: dirs.collect(), replicas: replicas.collect(), is_complete: true, purge_percent: 30 }
     }
 }

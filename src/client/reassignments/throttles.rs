@@ -1,13 +1,11 @@
 //! The throttles of the replicas that move (KIP-73): which replicas of each topic are slowed down, and how much each
 //! broker may send and receive for them.
 
+use super::Reassignments;
 use super::brokers::{Brokers, change_settings};
-use super::json_files::{Replicas, plural};
-use crate::kafka::print;
-use crate::table::joined;
-use coreline_client::groups::TopicPartition;
-use coreline_client::reassignments::Reassignments;
-use coreline_client::settings::TOPIC;
+use super::plan::Replicas;
+use crate::groups::TopicPartition;
+use crate::settings::Kind;
 use coreline_connection::Client;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,8 +15,8 @@ const LEADER_RATE: &str = "leader.replication.throttled.rate";
 const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
 const DIRECTORY_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 /// The limits on copies between brokers, and those together with the limit on moves between the disks of a broker.
-pub(crate) const COPY_RATES: [&str; 2] = [LEADER_RATE, FOLLOWER_RATE];
-pub(crate) const ALL_RATES: [&str; 3] = [LEADER_RATE, FOLLOWER_RATE, DIRECTORY_RATE];
+pub const COPY_RATES: [&str; 2] = [LEADER_RATE, FOLLOWER_RATE];
+pub const ALL_RATES: [&str; 3] = [LEADER_RATE, FOLLOWER_RATE, DIRECTORY_RATE];
 
 /// The brokers that a partition is copied from, and those that it is copied to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -54,11 +52,11 @@ fn by_topic(
     for ((topic, index), copy) in copies {
         replicas.entry(topic).or_default().extend(ends(copy).iter().map(|id| format!("{index}:{id}")));
     }
-    replicas.into_iter().map(|(topic, replicas)| (topic, joined(replicas, ","))).collect()
+    replicas.into_iter().map(|(topic, replicas)| (topic, Vec::from_iter(replicas).join(","))).collect()
 }
 
 /// Throttles all copies between brokers to `rate` bytes per second.
-pub(crate) fn throttle_copies(
+pub fn throttle_copies(
     client: &mut Client,
     brokers: &Brokers,
     (going_on, wanted, now): (&Reassignments, &Replicas, &Replicas),
@@ -69,7 +67,7 @@ pub(crate) fn throttle_copies(
     for (topic, sources) in by_topic(&copies, |copies| &copies.sources) {
         let targets = targets.remove(topic).unwrap_or_default();
         let changes = [(LEADER_REPLICAS, Some(sources)), (FOLLOWER_REPLICAS, Some(targets))];
-        change_settings(client, TOPIC, topic, &changes)?;
+        change_settings(client, Kind::Topic, topic, &changes)?;
     }
     let involved = copies.values().flat_map(|copies| copies.sources.union(&copies.targets));
     let involved: BTreeSet<i32> = involved.copied().collect();
@@ -78,33 +76,38 @@ pub(crate) fn throttle_copies(
 }
 
 /// Throttles copies between the data directories of brokers to `rate` bytes per second.
-pub(crate) fn throttle_directories(
+pub fn throttle_directories(
     client: &mut Client,
     brokers: &Brokers,
     ids: &BTreeSet<i32>,
     rate: i64,
 ) -> Result<(), String> {
-    brokers.change_settings(client, ids, &[(DIRECTORY_RATE, Some(rate.to_string()))])?;
-    print(&format!("The replica-alter-dir throttle limit was set to {rate} B/s\n"));
-    Ok(())
+    brokers.change_settings(client, ids, &[(DIRECTORY_RATE, Some(rate.to_string()))])
+}
+
+/// What [`clear`] is about to do.
+#[derive(Clone, Copy, Debug)]
+pub enum Clearing<'a> {
+    Brokers(&'a BTreeSet<i32>),
+    Topics(&'a BTreeSet<&'a str>),
 }
 
 /// Removes all throttles of these partitions' topics, and the `rates` of all brokers: which ones were involved is not known
-/// any more. `tell` gets a line before each step.
-pub(crate) fn clear(
+/// any more. `tell` is called before each step.
+pub fn clear(
     client: &mut Client,
     brokers: &Brokers,
     replicas: &Replicas,
     rates: &[&'static str],
-    tell: fn(&str),
+    tell: fn(Clearing<'_>),
 ) -> Result<(), String> {
     let ids: BTreeSet<i32> = brokers.ids().chain(replicas.values().flatten().copied()).collect();
-    tell(&format!("Clearing broker-level throttles on broker{} {}\n", plural(ids.len()), joined(&ids, ",")));
+    tell(Clearing::Brokers(&ids));
     brokers.change_settings(client, &ids, &Vec::from_iter(rates.iter().map(|key| (*key, None))))?;
     let topics: BTreeSet<&str> = replicas.keys().map(|(topic, _)| topic.as_str()).collect();
-    tell(&format!("Clearing topic-level throttles on topic{} {}\n", plural(topics.len()), joined(&topics, ",")));
+    tell(Clearing::Topics(&topics));
     for topic in topics {
-        change_settings(client, TOPIC, topic, &[(LEADER_REPLICAS, None), (FOLLOWER_REPLICAS, None)])?;
+        change_settings(client, Kind::Topic, topic, &[(LEADER_REPLICAS, None), (FOLLOWER_REPLICAS, None)])?;
     }
     Ok(())
 }
@@ -112,7 +115,7 @@ pub(crate) fn clear(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_client::reassignments::Reassignment;
+    use crate::reassignments::Reassignment;
 
     #[test]
     fn old_replicas_send_and_new_ones_receive() {

@@ -1,66 +1,67 @@
 //! The brokers of a cluster, and changes of settings. Only a broker itself changes its settings, or a controller.
 
-use crate::table::joined;
-use crate::terminal::note;
-use coreline_client::settings::BROKER;
-use coreline_client::topic_changes::Mode;
-use coreline_client::{error_message, settings};
+use crate::nodes::Listing;
+use crate::settings::Kind;
+use crate::topic_changes::Mode;
+use crate::{Admin, error_message};
 use coreline_connection::{Client, ConnectOptions, host_port};
-use kafka_protocol::messages::DescribeClusterRequest;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The key of a setting, and its new value or none.
-pub(crate) type Change = (&'static str, Option<String>);
+pub(super) type Change = (&'static str, Option<String>);
 
 /// Changes settings of a topic or a broker.
-pub(crate) fn change_settings(client: &mut Client, kind: i8, name: &str, changes: &[Change]) -> Result<(), String> {
+pub(super) fn change_settings(client: &mut Client, kind: Kind, name: &str, changes: &[Change]) -> Result<(), String> {
     let changes = changes.iter().map(|(key, value)| (*key, value.as_deref()));
-    match settings::change_settings(client, kind, name, changes, Mode::Apply)? {
+    match Admin::new(client).change_settings(kind, name, changes, Mode::Apply)? {
         Some(refused) => Err(format!("{name}: {}", error_message(refused.error_code, refused.error_message.as_ref()))),
         None => Ok(()),
     }
 }
 
 /// See the [module](self).
-pub(crate) struct Brokers {
+#[derive(Debug)]
+pub struct Brokers {
     options: ConnectOptions,
     /// Those that serve, by id; none if the tool talks to a controller.
     serving: BTreeMap<i32, DescribeClusterBroker>,
     is_controller: bool,
+    /// Gets a line for each broker whose settings cannot be changed.
+    warn: fn(String),
 }
 
 impl Brokers {
     /// Asks a broker for the others.
-    pub(crate) fn ask(client: &mut Client, options: ConnectOptions) -> Result<Self, String> {
-        let brokers = client.call(&DescribeClusterRequest::default())?.brokers.into_iter();
+    pub fn ask(client: &mut Client, options: ConnectOptions, warn: fn(String)) -> Result<Self, String> {
+        let brokers = Admin::new(client).describe_cluster(Listing::ServingBrokers)?.brokers.into_iter();
         let serving = brokers.map(|broker| (broker.broker_id.0, broker)).collect();
-        Ok(Self { options, serving, is_controller: false })
+        Ok(Self { options, serving, is_controller: false, warn })
     }
 
     /// Creates what a tool needs that talks to a controller.
-    pub(crate) fn of_controller(options: ConnectOptions) -> Self {
-        Self { options, serving: BTreeMap::new(), is_controller: true }
+    pub fn of_controller(options: ConnectOptions, warn: fn(String)) -> Self {
+        Self { options, serving: BTreeMap::new(), is_controller: true, warn }
     }
 
     /// Returns the ids of the brokers that serve.
-    pub(crate) fn ids(&self) -> impl Iterator<Item = i32> {
+    pub fn ids(&self) -> impl Iterator<Item = i32> {
         self.serving.keys().copied()
     }
 
     /// Returns the rack of each broker that serves.
-    pub(crate) fn racks(&self) -> impl Iterator<Item = (i32, Option<&str>)> {
+    pub fn racks(&self) -> impl Iterator<Item = (i32, Option<&str>)> {
         self.serving.iter().map(|(id, broker)| (*id, broker.rack.as_ref().map(|rack| rack.as_str())))
     }
 
     /// Connects to a broker. Returns `None` if it does not serve.
-    pub(crate) fn connect(&self, id: i32) -> Result<Option<Client>, String> {
+    pub(super) fn connect(&self, id: i32) -> Result<Option<Client>, String> {
         let Some(broker) = self.serving.get(&id) else { return Ok(None) };
         Ok(Some(Client::connect(&host_port(&broker.host, broker.port), &self.options)?))
     }
 
-    /// Changes the same settings of several brokers. Standard error names those that do not serve.
-    pub(crate) fn change_settings(
+    /// Changes the same settings of several brokers. Warns of those that do not serve.
+    pub(super) fn change_settings(
         &self,
         client: &mut Client,
         ids: &BTreeSet<i32>,
@@ -69,12 +70,12 @@ impl Brokers {
         for id in ids {
             let name = id.to_string();
             if self.is_controller {
-                change_settings(client, BROKER, &name, changes)?;
+                change_settings(client, Kind::Broker, &name, changes)?;
             } else if let Some(mut broker) = self.connect(*id)? {
-                change_settings(&mut broker, BROKER, &name, changes)?;
+                change_settings(&mut broker, Kind::Broker, &name, changes)?;
             } else {
-                let keys = joined(changes.iter().map(|(key, _)| key), ", ");
-                note(format_args!("WARNING: broker {id} is unavailable, so its settings are unchanged: {keys}"));
+                let keys = Vec::from_iter(changes.iter().map(|(key, _)| *key)).join(", ");
+                (self.warn)(format!("WARNING: broker {id} is unavailable, so its settings are unchanged: {keys}"));
             }
         }
         Ok(())

@@ -1,7 +1,8 @@
-//! The files of the tool: which replicas partitions are to have, and which topics are to move.
+//! Which replicas partitions are to have: proposals, and the files in the format of `kafka-reassign-partitions`.
 
-use crate::kafka::repeated;
-use coreline_client::groups::TopicPartition;
+use crate::groups::TopicPartition;
+use crate::repeated;
+use coreline_cluster::controller::replica_placement::{Candidate, place_replicas};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -9,23 +10,23 @@ use std::collections::BTreeMap;
 const ANY: &str = "any";
 
 /// A partition, and a broker that has a replica or gets one.
-pub(crate) type Replica = (TopicPartition, i32);
+pub type Replica = (TopicPartition, i32);
 
 /// The replicas of partitions, by partition.
-pub(crate) type Replicas = BTreeMap<TopicPartition, Vec<i32>>;
+pub type Replicas = BTreeMap<TopicPartition, Vec<i32>>;
 
 /// What `--reassignment-json-file` asks for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Plan {
+pub struct Plan {
     /// Partitions with their replicas, in the order of the file, which may name one twice.
-    pub(crate) partitions: Vec<(TopicPartition, Vec<i32>)>,
+    pub partitions: Vec<(TopicPartition, Vec<i32>)>,
     /// The data directories of replicas, where the file names one.
-    pub(crate) directories: BTreeMap<Replica, String>,
+    pub directories: BTreeMap<Replica, String>,
 }
 
 impl Plan {
     /// Reads a plan.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, String> {
         let mut plan = Self::default();
         for entry in entries(text, "partitions")? {
             let wrong = || format!("{entry}: expected \"topic\", \"partition\" and \"replicas\"");
@@ -53,12 +54,12 @@ impl Plan {
     }
 
     /// Returns the partitions with their replicas. If the file names a partition twice, the last entry counts.
-    pub(crate) fn replicas(&self) -> Replicas {
+    pub fn replicas(&self) -> Replicas {
         self.partitions.iter().cloned().collect()
     }
 
     /// Checks that the plan can be carried out. The messages are those of Kafka's tool.
-    pub(crate) fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), String> {
         if self.partitions.is_empty() {
             return Err("Partition reassignment list cannot be empty".to_owned());
         }
@@ -83,7 +84,7 @@ impl Plan {
 }
 
 /// Reads the topics of `--topics-to-move-json-file`.
-pub(crate) fn parse_topics(text: &str) -> Result<Vec<String>, String> {
+pub fn parse_topics(text: &str) -> Result<Vec<String>, String> {
     let topic = |entry: Value| match entry.get("topic").and_then(Value::as_str) {
         Some(topic) => Ok(topic.to_owned()),
         None => Err(format!("{entry}: expected \"topic\"")),
@@ -118,18 +119,13 @@ fn list<T>(value: &Value, item: impl Fn(&Value) -> Option<T>) -> Option<Vec<T>> 
     value.as_array()?.iter().map(item).collect()
 }
 
-/// Returns the ending of a noun after a number: `s`, or nothing for 1.
-pub(crate) const fn plural(count: usize) -> &'static str {
-    if count == 1 { "" } else { "s" }
-}
-
 /// Returns a partition as Kafka's tools name it.
-pub(crate) fn in_words((topic, index): &TopicPartition) -> String {
+pub fn in_words((topic, index): &TopicPartition) -> String {
     format!("{topic}-{index}")
 }
 
-/// Writes replicas as the tool reads them, on one line, with the fields in the order of Kafka's tool.
-pub(crate) fn to_json(replicas: &Replicas, directories: &BTreeMap<Replica, String>) -> String {
+/// Writes replicas as [`Plan::parse`] reads them, on one line, with the fields in the order of Kafka's tool.
+pub fn to_json(replicas: &Replicas, directories: &BTreeMap<Replica, String>) -> String {
     let one = |(partition, ids): (&TopicPartition, &Vec<i32>)| {
         let directory = |id: &i32| directories.get(&(partition.clone(), *id)).map_or(ANY, String::as_str);
         let directories: Vec<&str> = ids.iter().map(directory).collect();
@@ -143,6 +139,20 @@ pub(crate) fn to_json(replicas: &Replicas, directories: &BTreeMap<Replica, Strin
     };
     let partitions: Vec<String> = replicas.iter().map(one).collect();
     format!(r#"{{"version":1,"partitions":[{}]}}"#, partitions.join(","))
+}
+
+/// Places the partitions of topics anew, on these brokers only. As in Kafka, a topic keeps the number of replicas of
+/// its first partition.
+pub fn propose(current: &Replicas, brokers: &[Candidate<'_>]) -> Result<Replicas, String> {
+    let mut topics: BTreeMap<&str, Vec<&Vec<i32>>> = BTreeMap::new();
+    current.iter().for_each(|((topic, _), replicas)| topics.entry(topic).or_default().push(replicas));
+    let mut proposed = Replicas::new();
+    for (topic, partitions) in topics {
+        let placed = place_replicas(brokers, topic, &[], partitions.len(), partitions[0].len())?;
+        let placed = placed.into_iter().map(|replicas| replicas.into_iter().map(|id| id.0).collect());
+        proposed.extend((0..).zip(placed).map(|(index, replicas)| ((topic.to_owned(), index), replicas)));
+    }
+    Ok(proposed)
 }
 
 #[cfg(test)]
