@@ -1,11 +1,11 @@
 //! `coreline acl`: lists, adds and removes ACLs. It has the flags of `kafka-acls`, and prints a table or JSON.
 
+pub(crate) mod flags;
+
 use super::CommonArgs;
-use super::kafka::Failure;
-use super::kafka::acls::bindings::{check_flags, entries_by_resource, parse_principals, resources};
-use super::kafka::acls::{EntryFlags, ResourceFlags};
 use super::table::{joined, table};
 use crate::dry_run::DryRun;
+use crate::failure::Failure;
 use crate::refusal::refusal;
 use coreline_client::acls::{Bindings, Entry, Resource, acls_of};
 use coreline_client::in_words::{not_found, printable};
@@ -15,6 +15,7 @@ use coreline_desired_state::access::dormant_denial;
 use coreline_formats::protocol::roles::DescribeRolesRequest;
 use coreline_security::acl_binding::{PatternKind, ResourceKind};
 use coreline_security::{Acl, acl_mistakes};
+use flags::{EntryFlags, ResourceFlags, check_flags, entries_by_resource, parse_principals, resources};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use super::client_security::ConfigArgs;
 use super::dry_run::DryRun;
 use super::{bench_suite, terminal};
-use crate::kafka::client_config::Part;
+use crate::client_config::Part;
 use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand};
 use coreline_bench::load::{self, GroupsWorkload, Mode, Workload};
 use coreline_connection::{Client, Security};

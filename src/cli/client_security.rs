@@ -1,8 +1,8 @@
 //! How the commands connect to a secure cluster: Kafka's settings `security.protocol`, `ssl.…` and `sasl.…`, the files
 //! that they name, and the login.
 
-use super::kafka::client_config::{ClientConfig, options_of_file};
 use super::kerberos_environment;
+use crate::client_config::{ClientConfig, options_of_file};
 use coreline_client::now_ms;
 use coreline_client::users::fill_randomly;
 use coreline_connection::{ConnectOptions, Login, NextToken, Security, Tls};

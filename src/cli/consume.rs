@@ -2,13 +2,12 @@
 
 use super::client_security::ConfigArgs;
 use super::json_records::{text_or_hex, write_line};
+use crate::client_config::Part;
 use crate::dry_run::has_groups;
-use crate::kafka::client_config::Part;
-use crate::kafka::consumer_config::{isolation_level, offset_reset};
 use crate::record_printer::{Limits, Source, Stop, print_records};
 use crate::terminal::note;
+use crate::units::parse_age;
 use clap::ValueEnum;
-use coreline_client::ClusterAccess;
 use coreline_client::fetched_records::{Fetched, Record};
 use coreline_client::group_member::{GroupMember, RESPONSE_TIMEOUT};
 use coreline_client::group_reader::{COMMIT_INTERVAL, GroupOptions, GroupReader, SESSION_TIMEOUT_MS};
@@ -19,6 +18,7 @@ use coreline_client::in_words::parse_time;
 use coreline_client::leaders::{Leaders, Topics};
 use coreline_client::offset_reset::{Offsets, committed};
 use coreline_client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader, Start};
+use coreline_client::{ClusterAccess, now_ms};
 use coreline_connection::{ConnectOptions, OffsetSpec};
 use coreline_formats::log::schema_ids::KnownSchemas;
 use coreline_formats::protocol::share::AcknowledgeType;
@@ -358,6 +358,28 @@ fn write_record(
     }
     out.write_all(&decoder.text(record, false))?;
     out.write_all(b"\n")
+}
+
+/// Reads a value of `isolation.level`.
+pub(crate) fn isolation_level(text: &str) -> Result<IsolationLevel, String> {
+    let expected = "expected read_committed or read_uncommitted";
+    IsolationLevel::from_str(text.trim(), true)
+        .map_err(|_| format!("Invalid value {text} for configuration isolation.level: {expected}"))
+}
+
+/// Reads a value of `auto.offset.reset`, as Java or librdkafka spell it.
+pub(crate) fn offset_reset(text: &str) -> Result<OffsetSpec, String> {
+    match text.trim().split_once(':').unwrap_or((text.trim(), "")) {
+        ("earliest" | "smallest" | "beginning", "") => Ok(OffsetSpec::Earliest),
+        ("latest" | "largest" | "end", "") => Ok(OffsetSpec::Latest),
+        ("by_duration", duration) => {
+            let ago = parse_age(duration).map_err(|why| format!("auto.offset.reset: {duration}: {why}"))?;
+            Ok(OffsetSpec::At((now_ms() - ago).max(0)))
+        }
+        _ => Err(format!(
+            "Invalid value {text} for configuration auto.offset.reset: expected earliest, latest or by_duration:PERIOD"
+        )),
+    }
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! `coreline debug-bundle`: collects the state of all nodes in one archive. The nodes leave out secrets themselves, and no
 //! request here reads records.
 
-use super::kafka::client_config::options_of_file;
 use super::{CommonArgs, latency, status, top};
+use crate::client_config::options_of_file;
 use bytes::Bytes;
 use coreline_broker::diagnostics::without_url_credentials;
 use coreline_client::each_node::{NodeClient, brokers, on_each};

@@ -1,9 +1,11 @@
 //! The command line of the binary `coreline`: a file or folder for each subcommand. `kafka` replaces Kafka's own
-//! command line tools. What works with a cluster is in `coreline_client`.
+//! command line tools: it imports from the subcommands, and they never import from it. What works with a cluster is in
+//! `coreline_client`.
 //!
 //! | what all commands share | module |
 //! | --- | --- |
 //! | the grouped help, the examples, and the tests of the rules | `command_tree` |
+//! | the settings of Kafka's clients; TLS and SASL | `client_config`; `client_security` |
 //! | `--dry-run` | `dry_run` |
 //! | refusing until a flag is given; the records that a change deletes | `refusal`; `record_loss` |
 //! | durations and sizes | `units` |
@@ -18,6 +20,7 @@ mod base64;
 mod bench;
 pub mod bench_suite;
 mod broker;
+mod client_config;
 mod client_security;
 mod cluster;
 mod command_tree;
@@ -32,6 +35,7 @@ mod discard;
 mod disk;
 mod disk_locality;
 mod dry_run;
+mod failure;
 mod feature;
 mod file_modes;
 mod group;
@@ -69,6 +73,8 @@ mod setting;
 #[cfg(feature = "uring")]
 mod start;
 mod status;
+#[cfg(feature = "uring")]
+mod storage;
 mod table;
 mod terminal;
 mod text_input;
@@ -164,7 +170,7 @@ enum Command {
     Quorum(quorum::QuorumArgs),
     /// Describe or format a data directory. The nodes of a multi-node cluster need formatted directories.
     #[cfg(feature = "uring")]
-    Storage(kafka::storage::Args),
+    Storage(storage::Args),
     /// Create, list, describe, alter and delete topics.
     Topic(topic::TopicArgs),
     /// Print the core of each partition, and move partitions to other cores.
@@ -229,7 +235,7 @@ pub fn main() -> ExitCode {
     if let Some(tool) = words.peek().and_then(|program| kafka::tool(program.as_ref())) {
         return tool(&mut words);
     }
-    let tree = kafka::client_config::with_servers_of_file(command_tree::tree());
+    let tree = client_config::with_servers_of_file(command_tree::tree());
     let matches = tree.try_get_matches_from(words);
     let matches = matches.unwrap_or_else(|error| with_tip(error).exit());
     let code = run(Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command);
@@ -282,7 +288,7 @@ fn run(command: Command) -> ExitCode {
         Command::Apply(args) => return apply::run(&args),
         Command::Restore(args) => restore::run(&args),
         #[cfg(feature = "uring")]
-        Command::Storage(args) => return finish(kafka::storage::output(&args)),
+        Command::Storage(args) => return finish(storage::output(&args)),
         // Usually quick, but not with thousands of topics, while a broker is busy, or until a new voter has caught up.
         Command::Quorum(args) => terminal::with_clock(None, || quorum::run(&args)),
         Command::Topic(args) => terminal::with_clock(None, || topic::run(&args)),

@@ -3,10 +3,9 @@
 use super::CommonArgs;
 use super::dry_run::check_writable;
 use super::json_records::parse_line;
-use super::kafka::client_config::Part;
-use super::kafka::console_producer::{acks, codec};
 use super::line_sender::{LINE_BYTES_MAX, Parsed, send_lines, split_once};
 use super::text_input::{Lines, LoneCr};
+use crate::client_config::Part;
 use bytes::Bytes;
 use clap::ValueEnum;
 use coreline_client::in_words::{counted, not_hosted};
@@ -211,6 +210,22 @@ fn parse(args: &ProduceArgs, line: &[u8]) -> Result<Option<Parsed>, String> {
     };
     let value = Some(Bytes::copy_from_slice(value));
     Ok(Some((None, NewRecord { key, value, headers: Vec::new(), timestamp_ms: now_ms() })))
+}
+
+/// Returns the codec with this name in Kafka's settings.
+pub(crate) fn codec(name: &str) -> Result<Compression, String> {
+    let unknown = |_| format!("Unknown compression name: {name}; expected one of: none, gzip, snappy, lz4, zstd");
+    Codec::from_str(name, false).map(Compression::from).map_err(unknown)
+}
+
+/// Returns the value of Produce requests for a value of Kafka's setting `acks`.
+pub(crate) fn acks(text: &str) -> Result<i16, String> {
+    match text {
+        "all" | "-1" => Ok(-1),
+        "0" => Ok(0),
+        "1" => Ok(1),
+        other => Err(format!("Invalid value {other} for configuration acks: String must be one of: all, -1, 0, 1")),
+    }
 }
 
 #[cfg(test)]

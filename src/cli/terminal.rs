@@ -26,6 +26,14 @@ pub(super) fn print(text: &str) -> Result<(), String> {
     printed(write_after("", text))
 }
 
+/// As [`print()`], and ends the process if that fails: a reassignment must not begin if a full disk has not taken what undoes it.
+pub(super) fn print_or_exit(text: &str) {
+    if let Err(problem) = print(text) {
+        note(problem);
+        std::process::exit(1);
+    }
+}
+
 /// Prints a text that may be saved and used as it is, such as a schema. Only a terminal gets it escaped.
 pub(super) fn print_document(text: &str) -> Result<(), String> {
     let mut out = std::io::stdout();

@@ -3,8 +3,8 @@
 
 use super::table::{joined, table};
 use super::{CommonArgs, terminal};
+use crate::client_config::options_of_file;
 use crate::dry_run::DryRun;
-use crate::kafka::client_config::options_of_file;
 use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_client::in_words::{counted, not_found, printable};
 use coreline_client::quorum::Quorum;

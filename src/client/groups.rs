@@ -3,6 +3,7 @@
 mod committed;
 pub mod dead_letters;
 mod many;
+mod named;
 mod other_types;
 pub mod redrive;
 mod rows;
@@ -11,6 +12,7 @@ pub mod share_reader;
 
 pub use coreline_connection::group_id;
 pub use many::Lags;
+pub use named::{named_partitions, topic_arg};
 pub use rows::{Line, Row, lines, rows};
 
 use super::coordinators::{CoordinatorClients, Silent};

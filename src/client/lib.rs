@@ -9,7 +9,7 @@
 //! | `log_dirs`, `broker_disks` | describe log directories and move replicas between them; the disks of one broker |
 //! | `coordinators` | find and call the coordinators of groups or transactions |
 //! | `groups` | list, describe and change groups and their offsets |
-//! | `offset_reset` | plan new offsets for a group |
+//! | `offset_reset`, `offsets_csv` | plan new offsets for a group; the files with such offsets |
 //! | `group_member` | be a member of a classic group |
 //! | `transactions` | list, describe and abort transactions |
 //! | `topic_partitions` | describe partitions with their replicas |
@@ -76,6 +76,7 @@ pub mod mirrors;
 pub mod missing_replicas;
 pub mod nodes;
 pub mod offset_reset;
+pub mod offsets_csv;
 #[cfg(test)]
 mod old_kafka;
 pub mod partition_lookups;

@@ -3,9 +3,9 @@
 use super::control::{Action, Command};
 use super::node::{Node, end_of_log};
 use super::{Lifetime, settings};
-use crate::kafka::storage::format_new;
 use crate::log::data_dir::random_bytes;
 use crate::start::StartArgs;
+use crate::storage::format_new;
 use crate::table::joined;
 use coreline_cluster::controller::meta_properties::new_id;
 use coreline_config::Override;

@@ -1,20 +1,21 @@
 //! `coreline group`: lists, describes and deletes groups, resets or deletes their offsets, and redrives dead letters. It prints
 //! the same columns as `kafka-consumer-groups`, and then the lag in time.
 
+pub(crate) mod describe;
+pub(crate) mod new_offsets;
 mod redrive;
 mod reset;
 mod share;
 
 use super::CommonArgs;
-use super::kafka::consumer_groups::describe::{self, Section};
-use super::kafka::consumer_groups::named_partitions;
 use super::table::{Layout, fit, fixed, lines};
 use crate::dry_run::{DryRun, has_groups};
 use coreline_client::error_reason;
-use coreline_client::groups::Groups;
+use coreline_client::groups::{Groups, named_partitions};
 use coreline_client::in_words::{not_found, not_hosted, printable};
 use coreline_client::lateness::{self, Lag, retention_warnings};
 use coreline_formats::error_code::ErrorCode;
+use describe::Section;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;

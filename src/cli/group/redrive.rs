@@ -1,11 +1,11 @@
 //! `coreline group redrive`: has a share group deliver the records of its dead letters again, and prints the letters.
 
 use crate::dry_run::DryRun;
-use crate::kafka::consumer_groups::topic_arg;
 use crate::table::table;
 use crate::{terminal, units};
 use coreline_client::groups::dead_letters::{DeadLetter, Source};
 use coreline_client::groups::redrive::{Limits, Redrive, Selection, Status, parse_offsets};
+use coreline_client::groups::topic_arg;
 use coreline_client::in_words::{counted, parse_date_time};
 use coreline_client::{ClusterAccess, now_ms};
 use serde_json::{Value, json};

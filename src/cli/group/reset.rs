@@ -1,7 +1,7 @@
 //! `coreline group reset`: changes the committed offsets of a group without members, and prints them.
 
+use super::new_offsets::{Scope, Target, export, plan, table};
 use crate::dry_run::{DryRun, has_groups};
-use crate::kafka::consumer_groups::reset::{Scope, Target, export, plan, table};
 use clap::ArgGroup;
 use coreline_client::groups::{Groups, TopicPartition};
 use coreline_client::offset_reset::{apply, state_with_members};

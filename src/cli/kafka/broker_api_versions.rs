@@ -1,7 +1,7 @@
 //! `kafka-broker-api-versions`: prints the APIs and versions that each broker supports, and the highest one that
 //! Coreline knows.
 
-use super::client_config::ConnectionArgs;
+use super::connection::ConnectionArgs;
 use super::{ToolResult, print};
 use clap::Parser;
 use coreline_client::Admin;

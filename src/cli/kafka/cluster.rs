@@ -1,6 +1,6 @@
 //! `kafka-cluster`: prints the id of a cluster and the addresses of its nodes, and unregisters brokers.
 
-use super::client_config::connect_options;
+use super::connection::connect_options;
 use super::{ToolResult, print};
 use crate::table::{Layout, fixed};
 use clap::{Parser, Subcommand};

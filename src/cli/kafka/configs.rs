@@ -6,11 +6,12 @@
 //! | `entities` | whom or what a command is about |
 //! | `clients` | quotas and credentials |
 
-pub(crate) mod clients;
-pub(crate) mod entities;
+mod clients;
+mod entities;
 
-use super::client_config::{NodesArgs, connect_options, read_properties};
+use super::connection::{NodesArgs, connect_options};
 use super::{ToolResult, print};
+use crate::client_config::read_properties;
 use crate::secret_text::SecretText;
 use clap::{ArgGroup, Parser};
 use coreline_client::in_words::printable;
@@ -72,9 +73,9 @@ pub(super) struct Args {
 }
 
 /// What a command changes.
-pub(crate) struct Changes {
-    pub(crate) set: BTreeMap<String, String>,
-    pub(crate) delete: Vec<String>,
+struct Changes {
+    set: BTreeMap<String, String>,
+    delete: Vec<String>,
 }
 
 /// Returns Kafka's name of a type, in the plural.

@@ -1,9 +1,9 @@
 //! `kafka-console-consumer`: prints the records of topics, either as a member of a group or without one.
 
 use super::ToolResult;
-use super::client_config::ClientConfig;
 use super::console_output::{Output, named_group};
 use super::consumer_config::ConsumerConfig;
+use crate::client_config::ClientConfig;
 use crate::record_printer::Source;
 use clap::Parser;
 use coreline_client::Trouble;

@@ -1,8 +1,8 @@
 //! What `kafka-console-consumer` and `kafka-console-share-consumer` have in common: the group, and the printing of records.
 
-use super::client_config::{ClientConfig, read_settings};
 use super::message_formatter::Formatter;
 use super::{ToolResult, print};
+use crate::client_config::{ClientConfig, read_settings};
 use crate::record_printer::{Limits, Source, Stop, print_records};
 use crate::terminal::note;
 use coreline_client::fetched_records::{Fetched, Record};

@@ -1,15 +1,15 @@
 //! `kafka-console-producer`: sends lines of standard input to a topic.
 
-use super::client_config::{ClientConfig, Part, read_settings};
 use super::{TIMEOUT, ToolResult};
+use crate::client_config::{ClientConfig, Part, read_settings};
 use crate::line_sender::{send_lines, split_once};
-use crate::produce::Codec;
+use crate::produce::{acks, codec};
 use crate::text_input::LoneCr;
 use bytes::Bytes;
-use clap::{Parser, ValueEnum};
+use clap::Parser;
 use coreline_client::now_ms;
 use coreline_client::record_sender::{BUFFER_BYTES, SendOptions, Sender};
-use coreline_connection::{Compression, ConnectOptions, NewRecord};
+use coreline_connection::{ConnectOptions, NewRecord};
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
@@ -138,22 +138,6 @@ pub(super) fn run(args: &Args) -> ToolResult {
     send_lines(&mut sender, linger, LoneCr::EndsLine, parse, prompt)?;
     // Each refused record has its own message.
     if sender.refused > 0 { Err(String::new()) } else { Ok(()) }
-}
-
-/// Returns the codec with this name in Kafka's settings.
-pub(crate) fn codec(name: &str) -> Result<Compression, String> {
-    let unknown = |_| format!("Unknown compression name: {name}; expected one of: none, gzip, snappy, lz4, zstd");
-    Codec::from_str(name, false).map(Compression::from).map_err(unknown)
-}
-
-/// Returns the value of Produce requests for a value of Kafka's setting `acks`.
-pub(crate) fn acks(text: &str) -> Result<i16, String> {
-    match text {
-        "all" | "-1" => Ok(-1),
-        "0" => Ok(0),
-        "1" => Ok(1),
-        other => Err(format!("Invalid value {other} for configuration acks: String must be one of: all, -1, 0, 1")),
-    }
 }
 
 /// Returns the settings of the sender, and how long a record waits for its batch to fill. As in Kafka's tool, a flag
@@ -302,6 +286,7 @@ impl LineReader {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use coreline_connection::Compression;
 
     fn reader(settings: &[&str]) -> LineReader {
         new_reader(settings).expect("valid")

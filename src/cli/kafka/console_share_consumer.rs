@@ -1,8 +1,8 @@
 //! `kafka-console-share-consumer`: prints the records of a topic as a member of a share group.
 
-use super::client_config::{ClientConfig, Part};
 use super::console_output::{Output, named_group};
 use super::{TIMEOUT, ToolResult};
+use crate::client_config::{ClientConfig, Part};
 use crate::record_printer::Source;
 use clap::Parser;
 use coreline_client::groups::Groups;

@@ -2,14 +2,12 @@
 //! Kafka's consumer, and the topics that their flags name.
 
 use super::TIMEOUT;
-use super::client_config::{ClientConfig, Part};
-use super::consumer_groups::reset::parse_duration;
-use clap::ValueEnum;
+use crate::client_config::{ClientConfig, Part};
+use crate::consume::{isolation_level, offset_reset};
 use coreline_client::group_member::{GroupMember, RESPONSE_TIMEOUT};
 use coreline_client::group_reader::{COMMIT_INTERVAL, GroupOptions, GroupReader, SESSION_TIMEOUT_MS};
 use coreline_client::groups::Groups;
 use coreline_client::leaders::{Leaders, Topics};
-use coreline_client::now_ms;
 use coreline_client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader};
 use coreline_connection::{ConnectOptions, OffsetSpec};
 use std::time::Duration;
@@ -99,31 +97,10 @@ impl ConsumerConfig {
     }
 }
 
-/// Reads a value of `isolation.level`.
-pub(crate) fn isolation_level(text: &str) -> Result<IsolationLevel, String> {
-    let expected = "expected read_committed or read_uncommitted";
-    IsolationLevel::from_str(text.trim(), true)
-        .map_err(|_| format!("Invalid value {text} for configuration isolation.level: {expected}"))
-}
-
-/// Reads a value of `auto.offset.reset`, as Java or librdkafka spell it.
-pub(crate) fn offset_reset(text: &str) -> Result<OffsetSpec, String> {
-    match text.trim().split_once(':').unwrap_or((text.trim(), "")) {
-        ("earliest" | "smallest" | "beginning", "") => Ok(OffsetSpec::Earliest),
-        ("latest" | "largest" | "end", "") => Ok(OffsetSpec::Latest),
-        ("by_duration", duration) => {
-            let ago = parse_duration(duration).map_err(|e| format!("auto.offset.reset: {e}"))?;
-            Ok(OffsetSpec::At((now_ms() - ago).max(0)))
-        }
-        _ => Err(format!(
-            "Invalid value {text} for configuration auto.offset.reset: expected earliest, latest or by_duration:PERIOD"
-        )),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use coreline_client::now_ms;
 
     fn config(properties: &str) -> Result<ConsumerConfig, String> {
         let flags: Vec<String> = properties.split(' ').filter(|p| !p.is_empty()).map(str::to_owned).collect();

@@ -2,23 +2,20 @@
 //!
 //! After an error the exit code is 1; that of Kafka's tool is always 0.
 
-mod csv;
-pub(crate) mod describe;
-pub(crate) mod reset;
-
-use super::group_tools::{connect, delete_each, print_deleted, report};
+use super::group_tools::{connect, delete_each, print_deleted, refuse_active, report};
 use super::{ToolResult, print};
 use crate::table::{Layout, fixed, lines};
 use clap::{ArgGroup, Parser};
 use coreline_client::error_name;
-use coreline_client::groups::{Groups, Listed, TopicPartition, capitalised};
+use coreline_client::groups::{Groups, Listed, TopicPartition, capitalised, named_partitions};
 use coreline_client::in_words::printable;
 use std::collections::BTreeMap;
 
+use crate::group::describe::{self, NAME, Section};
+use crate::group::new_offsets::{self, Scope};
+use crate::terminal::note;
+use coreline_client::offset_reset::state_with_members;
 use std::path::PathBuf;
-
-/// The minimum width of a column with names.
-const NAME: usize = 15;
 
 /// List, describe, reset and delete consumer groups.
 #[derive(Debug, Parser)]
@@ -92,7 +89,7 @@ pub(super) struct Args {
     #[arg(long, conflicts_with_all = ["list", "reset_offsets", "delete", "delete_offsets"])]
     verbose: bool,
     #[command(flatten)]
-    target: reset::Target,
+    target: new_offsets::Target,
     /// Commit the new offsets.
     #[arg(long, requires = "reset_offsets", conflicts_with = "dry_run")]
     execute: bool,
@@ -126,7 +123,7 @@ fn execute(args: &Args) -> ToolResult {
     }
     let names = named(&mut groups, args).map_err(failed)?;
     if args.describe {
-        describe::run(&mut groups, args, &names).map_err(failed)
+        print_descriptions(&mut groups, args, &names).map_err(failed)
     } else if args.delete {
         print_deleted("consumer", delete_each(&names, |name| Ok(groups.delete(name)?.map_err(error_name)))?)
     } else if args.delete_offsets {
@@ -134,7 +131,7 @@ fn execute(args: &Args) -> ToolResult {
         let named = named_partitions(&mut groups, &args.topic)?;
         delete_offsets(&mut groups, group, named)
     } else {
-        reset::run(&mut groups, args, &names)
+        reset(&mut groups, args, &names)
     }
 }
 
@@ -188,31 +185,6 @@ fn list(groups: &mut Groups, args: &Args) -> ToolResult {
     Ok(())
 }
 
-/// Parses `topic` or `topic:0,1`. `None` stands for all partitions.
-pub(crate) fn topic_arg(text: &str) -> Result<(&str, Option<Vec<i32>>), String> {
-    let Some((topic, list)) = text.split_once(':') else { return Ok((text, None)) };
-    let wrong = || format!("Invalid topic partition '{text}': expected TOPIC or TOPIC:0,1,2");
-    let partitions = list.split(',').map(|p| p.trim().parse().map_err(|_| wrong())).collect::<Result<_, _>>()?;
-    Ok((topic, Some(partitions)))
-}
-
-/// Returns the partitions that `--topic` names, and a list of the named topics that do not exist.
-pub(crate) fn named_partitions(
-    groups: &mut Groups,
-    topics: &[String],
-) -> Result<(Vec<TopicPartition>, Vec<String>), String> {
-    let (mut found, mut unknown) = (Vec::new(), Vec::new());
-    for text in topics {
-        let (topic, partitions) = topic_arg(text)?;
-        match (groups.partitions(topic)?, partitions) {
-            (None, _) => unknown.push(topic.to_owned()),
-            (Some(count), None) => found.extend((0..count).map(|p| (topic.to_owned(), p))),
-            (Some(_), Some(partitions)) => found.extend(partitions.into_iter().map(|p| (topic.to_owned(), p))),
-        }
-    }
-    Ok((found, unknown))
-}
-
 /// Deletes the offsets of what [`named_partitions`] returns, and prints the result.
 pub(super) fn delete_offsets(
     groups: &mut Groups,
@@ -247,9 +219,48 @@ fn deleted_offsets(group: &str, codes: &BTreeMap<TopicPartition, i16>, unknown: 
     (format!("{summary}\n{}", Layout::Padded.table(&columns, known.chain(unknown))), is_done)
 }
 
+fn print_descriptions(groups: &mut Groups, args: &Args, names: &[String]) -> ToolResult {
+    let what = match (args.members, &args.state) {
+        (true, _) => Section::Members,
+        (false, Some(_)) => Section::State,
+        (false, None) => Section::Offsets,
+    };
+    for name in names {
+        let (notice, table) = describe::text(groups, name, what, args.verbose, &[])?;
+        // Not to standard output, where scripts skip the two lines before the first row.
+        if let Some(notice) = notice {
+            note(notice);
+        }
+        print(&table);
+    }
+    Ok(())
+}
+
+fn reset(groups: &mut Groups, args: &Args, names: &[String]) -> ToolResult {
+    if !args.execute && !args.dry_run {
+        note("WARN: No action will be performed as the --execute option is missing.");
+    }
+    let scope = Scope { topics: &args.topic, all_topics: args.all_topics, is_new: false, is_native: false };
+    let (mut planned, mut result) = (BTreeMap::new(), Ok(()));
+    for name in names {
+        if let Some(state) = state_with_members(groups, name).map_err(failed)? {
+            result = refuse_active(name, &state);
+            continue;
+        }
+        let plan = new_offsets::plan(groups, &args.target, scope, name, names.len() == 1).map_err(failed)?;
+        if args.execute {
+            groups.commit(name, &plan).map_err(failed)?;
+        }
+        planned.insert(name.clone(), plan);
+    }
+    print(&if args.export { new_offsets::export(&planned) } else { new_offsets::table(&planned) });
+    result
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use coreline_client::groups::topic_arg;
 
     #[test]
     fn one_action_and_its_arguments_are_required() {

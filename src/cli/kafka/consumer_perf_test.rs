@@ -1,9 +1,9 @@
 //! `kafka-consumer-perf-test`: reads records as a member of a group, and prints the throughput.
 
-use super::client_config::ClientConfig;
 use super::consumer_config::ConsumerConfig;
 use super::date_format::DateFormat;
 use super::{ToolResult, print};
+use crate::client_config::ClientConfig;
 use clap::{ArgGroup, Parser};
 use coreline_client::fetched_records::Fetched;
 use coreline_client::group_reader::GroupReader;

@@ -1,6 +1,6 @@
 //! `kafka-delegation-tokens`: creates, renews, ends and prints delegation tokens (KIP-48).
 
-use super::client_config::ConnectionArgs;
+use super::connection::ConnectionArgs;
 use super::java_exceptions::in_words;
 use super::{ToolResult, print};
 use crate::base64;

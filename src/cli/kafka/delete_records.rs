@@ -1,6 +1,6 @@
 //! `kafka-delete-records`: deletes the records of partitions before the offsets that a file names.
 
-use super::client_config::ConnectionArgs;
+use super::connection::ConnectionArgs;
 use super::java_exceptions::class_name;
 use super::{ToolResult, print};
 use crate::terminal::note;

@@ -1,6 +1,6 @@
 //! `kafka-features`: prints and changes the levels of a cluster's features.
 
-use super::client_config::{NodesArgs, connect_options};
+use super::connection::{NodesArgs, connect_options};
 use super::{ToolResult, print};
 use clap::{Parser, Subcommand};
 use coreline_client::features::{UPGRADE, downgrade, leave_out_missing, levels_of_release, once_each};

@@ -1,6 +1,6 @@
 //! `kafka-get-offsets`: prints offsets of partitions, by time.
 
-use super::client_config::ConnectionArgs;
+use super::connection::ConnectionArgs;
 use super::{IncludeList, ToolResult, print};
 use crate::terminal::note;
 use clap::Parser;

@@ -1,15 +1,14 @@
 //! What the tools for consumer groups, share groups and Streams groups have in common.
 
-use super::client_config::options_of_file;
 use super::{ToolResult, print};
-use crate::table::{Column, Layout, fit, fixed, joined, lines};
+use crate::client_config::options_of_file;
+use crate::group::describe::GROUP;
+use crate::table::{Layout, fixed, lines};
 use coreline_client::groups::Groups;
 use coreline_client::in_words::printable;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
-
-pub(super) const GROUP: Column<'static> = fit("GROUP", 15);
 
 /// Prints an error after `prefix` to standard output, as Kafka's tools do. An empty error has been printed already.
 pub(super) fn report(prefix: &str, result: ToolResult) -> ToolResult {
@@ -36,10 +35,6 @@ pub(super) fn list(groups: &mut Groups, kind: &str, states: Option<&str>) -> Too
         None => lines(found.iter().map(|each| &each.group)),
     });
     Ok(())
-}
-
-pub(super) fn or_dash(value: Option<impl ToString>) -> String {
-    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
 /// Returns the groups that `--group` names, or with `all`, those of the type `share` or `streams`.
@@ -76,7 +71,8 @@ pub(super) fn print_deleted(kind: &str, (deleted, mut kept): (String, String)) -
     report(&format!("Deletion of some {kind} groups failed:"), Err(kept))
 }
 
-/// Formats an assignment in Kafka's notation: `a:0,1;b:2`.
-pub(super) fn assigned<'a>(topics: impl IntoIterator<Item = (&'a String, &'a Vec<i32>)>) -> String {
-    joined(topics.into_iter().map(|(topic, all)| format!("{topic}:{}", joined(BTreeSet::from_iter(all), ","))), ";")
+/// Says that a group with members is not reset.
+pub(super) fn refuse_active(group: &str, state: &str) -> ToolResult {
+    let why = format!("the group '{}' is inactive, but the current state is {state}.", printable(group));
+    report("Assignments can only be reset if ", Err(why))
 }

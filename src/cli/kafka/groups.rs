@@ -1,6 +1,6 @@
 //! `kafka-groups`: prints the groups of all types.
 
-use super::client_config::ConnectionArgs;
+use super::connection::ConnectionArgs;
 use super::{ToolResult, print};
 use crate::table::{Layout, fit, fixed};
 use clap::Parser;

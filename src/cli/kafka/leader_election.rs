@@ -1,6 +1,6 @@
 //! `kafka-leader-election`: makes the first replicas of partitions their leaders, or the most complete ones where nobody leads.
 
-use super::client_config::connect_options;
+use super::connection::connect_options;
 use super::java_exceptions::class_name;
 use super::{ToolResult, print};
 use crate::text_input::read_file;

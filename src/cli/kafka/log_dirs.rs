@@ -1,6 +1,6 @@
 //! `kafka-log-dirs`: prints the partitions in the brokers' data directories, with their sizes.
 
-use super::client_config::ConnectionArgs;
+use super::connection::ConnectionArgs;
 use super::java_exceptions::in_words;
 use super::{ToolResult, print};
 use crate::table::joined;

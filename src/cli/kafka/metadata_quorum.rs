@@ -1,7 +1,8 @@
 //! `kafka-metadata-quorum`: prints the state of the metadata quorum, and gives votes to controllers or takes them away.
 
-use super::client_config::{ClientConfig, NodesArgs, connect_options};
+use super::connection::{NodesArgs, connect_options};
 use super::{TIMEOUT, ToolResult, print};
+use crate::client_config::ClientConfig;
 use crate::client_security::connect_as;
 use crate::quorum::new_controller;
 use crate::table::{joined, tabbed};

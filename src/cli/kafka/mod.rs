@@ -1,23 +1,22 @@
 //! Kafka's command line tools without a JVM. If `coreline` is started through a link with the name of a tool, it
 //! accepts the tool's flags and prints the same output. `scripts/install-links DIR` creates the links.
 //!
-//! Each tool is a file. The others are parts of tools: `client_config` has the settings that most of them take from
-//! property files, and `consumer_config` those of consumers; `console_output` and `message_formatter` belong to the
-//! console consumers, `group_tools` to the tools for groups,
-//! `date_format` to `kafka-consumer-perf-test`;
-//! `java_exceptions` names errors as Java does.
+//! Each tool is a file. The others are parts of tools: `connection` has the flags that most of them connect with, and
+//! `consumer_config` the settings of consumers; `console_output` and `message_formatter` belong to the console consumers,
+//! `group_tools` to the tools for groups, and `date_format` to `kafka-consumer-perf-test`; `java_exceptions` names errors as
+//! Java does.
 
-pub(super) mod acls;
+mod acls;
 mod broker_api_versions;
-pub(super) mod client_config;
 mod cluster;
-pub(super) mod configs;
+mod configs;
+mod connection;
 mod console_consumer;
 mod console_output;
-pub(super) mod console_producer;
+mod console_producer;
 mod console_share_consumer;
-pub(super) mod consumer_config;
-pub(super) mod consumer_groups;
+mod consumer_config;
+mod consumer_groups;
 mod consumer_perf_test;
 mod date_format;
 mod delegation_tokens;
@@ -40,12 +39,13 @@ mod server_start;
 mod server_stop;
 mod share_groups;
 #[cfg(feature = "uring")]
-pub(super) mod storage;
+mod storage;
 mod streams_groups;
 mod topics;
 mod transactions;
 
-use crate::terminal::{self, note};
+use crate::client_config::with_servers_of_file;
+use crate::terminal::{note, print_or_exit as print};
 use clap::{Command, CommandFactory, FromArgMatches};
 use coreline_client::leaders::regex_of_names;
 use std::ffi::OsString;
@@ -60,21 +60,6 @@ const TIMEOUT_MS: i32 = 60_000;
 /// The result of a tool, which has printed its output. The error is a message for standard error; it is empty if the tool has
 /// already printed it.
 type ToolResult = Result<(), String>;
-
-/// Why a tool has failed, for those of Kafka's that print two kinds of errors differently.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Failure {
-    /// A message that is printed as it is, for example about wrong flags.
-    Plain(String),
-    /// Anything else. It is printed after the tool's words for an error.
-    Error(String),
-}
-
-impl<E: Into<String>> From<E> for Failure {
-    fn from(why: E) -> Self {
-        Self::Error(why.into())
-    }
-}
 
 /// A function that runs a tool with the arguments of the process.
 type Tool = fn(&mut dyn Iterator<Item = OsString>) -> ExitCode;
@@ -152,7 +137,7 @@ pub(super) fn commands() -> Vec<Command> {
 /// Parses the arguments of a tool. As in Kafka's tools, flags may be abbreviated, and the exit code is 1 if they are
 /// wrong.
 fn parse<A: CommandFactory + FromArgMatches>(args: &mut dyn Iterator<Item = OsString>) -> Result<A, ExitCode> {
-    let matches = client_config::with_servers_of_file(A::command()).infer_long_args(true).try_get_matches_from(args);
+    let matches = with_servers_of_file(A::command()).infer_long_args(true).try_get_matches_from(args);
     matches.and_then(|matches| A::from_arg_matches(&matches)).map_err(|error| {
         // Help and version are no errors. A closed output cannot be reported.
         let _ = error.print();
@@ -177,15 +162,6 @@ fn run<A: CommandFactory + FromArgMatches>(
             }
             ExitCode::FAILURE
         }
-    }
-}
-
-/// Prints to standard output. If that fails, the tool ends: a reassignment must not begin if a full disk has not taken what
-/// undoes it.
-fn print(out: &str) {
-    if let Err(problem) = terminal::print(out) {
-        note(problem);
-        std::process::exit(1);
     }
 }
 

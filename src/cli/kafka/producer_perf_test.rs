@@ -1,8 +1,8 @@
 //! `kafka-producer-perf-test`: sends records, and prints throughput and latency. The load comes from `coreline_bench`.
 
-use super::client_config::{ClientConfig, Part};
-use super::console_producer::{acks, codec};
 use super::{TIMEOUT, ToolResult, print};
+use crate::client_config::{ClientConfig, Part};
+use crate::produce::{acks, codec};
 use crate::text_input::{read_file, with_line_feeds};
 use bytes::Bytes;
 use clap::{ArgGroup, Parser};

@@ -1,7 +1,8 @@
 //! `kafka-reassign-partitions`: moves partitions to other brokers, and changes their number of replicas.
 
-use super::client_config::connect_options;
-use super::{Failure, ToolResult, print};
+use super::connection::connect_options;
+use super::{ToolResult, print};
+use crate::failure::Failure;
 use crate::table::joined;
 use crate::terminal::note;
 use crate::text_input::read_file;

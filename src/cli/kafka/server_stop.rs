@@ -1,7 +1,7 @@
 //! `kafka-server-stop`: stops the nodes that run on this machine, or one of them.
 
-use super::client_config::read_properties;
 use super::{ToolResult, print};
+use crate::client_config::read_properties;
 use clap::Parser;
 use rustix::process::{Pid, Signal, getuid, kill_process};
 use std::collections::BTreeMap;

@@ -2,9 +2,9 @@
 //!
 //! After an error the exit code is 1; that of Kafka's tool is often 0.
 
-use super::consumer_groups::reset::{self, Scope};
-use super::group_tools::{GROUP, assigned, connect, delete_each, list, named, or_dash, print_deleted, report};
+use super::group_tools::{connect, delete_each, list, named, print_deleted, report};
 use super::{ToolResult, print};
+use crate::group::new_offsets::{self, Scope};
 use crate::table::{Layout, fit};
 use crate::terminal::note;
 use clap::{ArgGroup, Parser};
@@ -14,6 +14,7 @@ use coreline_client::offset_reset::state_with_members;
 use coreline_client::{Trouble, error_name};
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::group::describe::{GROUP, assigned, or_dash};
 use std::path::PathBuf;
 
 /// List, describe, reset and delete share groups.
@@ -69,7 +70,7 @@ pub(super) struct Args {
     #[arg(long)]
     verbose: bool,
     #[command(flatten)]
-    target: reset::Target,
+    target: new_offsets::Target,
     /// Store the new offsets.
     #[arg(long, group = "mode", requires = "reset_offsets")]
     execute: bool,
@@ -209,7 +210,7 @@ fn reset_offsets(groups: &mut Groups, args: &Args, name: &str) -> ToolResult {
         note(format_args!("Share group '{}' is not empty.", printable(name)));
         return Err(String::new());
     }
-    let plan = reset::plan(
+    let plan = new_offsets::plan(
         groups,
         &args.target,
         Scope { topics: &args.topic, all_topics: args.all_topics, is_new: false, is_native: false },
@@ -220,7 +221,7 @@ fn reset_offsets(groups: &mut Groups, args: &Args, name: &str) -> ToolResult {
         groups.alter_share_offsets(name, &plan)?;
     }
     let planned = BTreeMap::from([(name.to_owned(), plan)]);
-    print(&if args.export { reset::export(&planned) } else { reset::table(&planned) });
+    print(&if args.export { new_offsets::export(&planned) } else { new_offsets::table(&planned) });
     Ok(())
 }
 

@@ -4,15 +4,15 @@
 
 mod describe;
 
-use super::consumer_groups::reset::{self, Scope};
-use super::consumer_groups::{self, named_partitions};
-use super::group_tools::{connect, delete_each, list, named, report};
+use super::consumer_groups;
+use super::group_tools::{connect, delete_each, list, named, refuse_active, report};
 use super::{ToolResult, print};
+use crate::group::new_offsets::{self, Scope};
 use crate::table::{Layout, fixed};
 use crate::terminal::note;
 use clap::{ArgGroup, Parser};
 use coreline_client::error_name;
-use coreline_client::groups::Groups;
+use coreline_client::groups::{Groups, named_partitions};
 use coreline_client::in_words::printable;
 use kafka_protocol::messages::streams_group_describe_response::{DescribedGroup, Subtopology};
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,7 +80,7 @@ pub(super) struct Args {
     #[arg(long)]
     verbose: bool,
     #[command(flatten)]
-    target: reset::Target,
+    target: new_offsets::Target,
     /// Commit the new offsets.
     #[arg(long, requires = "reset_offsets", conflicts_with = "dry_run")]
     execute: bool,
@@ -183,7 +183,7 @@ fn reset_offsets(groups: &mut Groups, args: &Args, names: &BTreeSet<String>) -> 
     for name in names {
         let group = groups.describe_tasks(name)?;
         if !group.members.is_empty() {
-            result = reset::refuse_active(name, &group.group_state);
+            result = refuse_active(name, &group.group_state);
             continue;
         }
         let mut internal = internal_topics(&group);
@@ -191,7 +191,7 @@ fn reset_offsets(groups: &mut Groups, args: &Args, names: &BTreeSet<String>) -> 
             return Err(format!("{other} is not an internal topic of the group '{}'", printable(name)));
         }
         internal.retain(|topic| args.delete_all_internal_topics || args.delete_internal_topic.contains(topic));
-        let mut plan = reset::plan(groups, &args.target, scope, name, names.len() == 1)?;
+        let mut plan = new_offsets::plan(groups, &args.target, scope, name, names.len() == 1)?;
         plan.retain(|(topic, _), _| !args.all_input_topics || is_source(&group, topic));
         if args.execute {
             groups.commit(name, &plan)?;
@@ -200,8 +200,8 @@ fn reset_offsets(groups: &mut Groups, args: &Args, names: &BTreeSet<String>) -> 
         planned.insert(name.clone(), plan);
     }
     let columns = [fixed("GROUP", 30), fixed("TOPIC", 30), fixed("PARTITION", 10), fixed("NEW-OFFSET", 0)];
-    let table = format!("\n{}", Layout::Padded.table(&columns, reset::rows(&planned)));
-    print(&if args.export { reset::export(&planned) } else { table });
+    let table = format!("\n{}", Layout::Padded.table(&columns, new_offsets::rows(&planned)));
+    print(&if args.export { new_offsets::export(&planned) } else { table });
     result
 }
 

@@ -1,6 +1,6 @@
 //! `kafka-topics`: creates, lists, describes, alters and deletes topics.
 
-use super::client_config::ConnectionArgs;
+use super::connection::ConnectionArgs;
 use super::min_isr::{Minimums, Standing};
 use super::{IncludeList, ToolResult, print};
 use crate::table::joined;

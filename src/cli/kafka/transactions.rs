@@ -2,7 +2,7 @@
 //!
 //! A topic or partition that does not exist is reported at once; Kafka's tool reports it after a minute.
 
-use super::client_config::ConnectionArgs;
+use super::connection::ConnectionArgs;
 use super::{ToolResult, print};
 use crate::table::tabbed;
 use crate::transaction;

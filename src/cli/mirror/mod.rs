@@ -13,7 +13,7 @@ mod preview;
 mod verify;
 
 use super::CommonArgs;
-use super::kafka::client_config::security_of_file;
+use crate::client_config::security_of_file;
 use crate::dry_run::DryRun;
 use crate::units::{duration, size};
 use coreline_client::Trouble;

@@ -1,7 +1,7 @@
 //! `coreline mirror verify`: reads both clusters as a consumer, so that the result does not depend on the mirror's own state.
 
 use crate::CommonArgs;
-use crate::kafka::client_config::options_of_file;
+use crate::client_config::options_of_file;
 use crate::table::table;
 use coreline_client::leaders::Leaders;
 use coreline_client::{Admin, Trouble, check_code, error_name};

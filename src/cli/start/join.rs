@@ -11,7 +11,7 @@
 use super::service_manager;
 use crate::client_security::connect_as;
 use crate::config::founding_marker;
-use crate::kafka::storage::{format_new, is_empty};
+use crate::storage::{format_new, is_empty};
 use coreline_cluster::controller::node_messages::{self, NodeRequest, NodeResponse};
 use coreline_config::{BrokerConfig, Endpoint};
 use coreline_connection::{Client, ConnectOptions};

@@ -3,8 +3,8 @@
 
 use super::join::may_join;
 use crate::config::load::environment;
-use crate::kafka::storage::format_new;
 use crate::log::data_dir::properties;
+use crate::storage::format_new;
 use coreline_config::{BROKER_KEYS, BrokerConfig, key_of_variable};
 
 /// The id of the cluster to which a new data directory will belong.

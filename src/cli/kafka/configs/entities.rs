@@ -7,7 +7,7 @@ use std::net::{IpAddr, ToSocketAddrs};
 
 /// A type of entities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum EntityType {
+pub(super) enum EntityType {
     /// Client ids.
     Client,
     User,
@@ -57,10 +57,10 @@ impl EntityType {
 /// The entities of a command. The first name is for the first type; types without a name stand for all of their
 /// entities. The empty name stands for those without settings of their own.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Entities {
+pub(super) struct Entities {
     /// One, or users and clients.
-    pub(crate) types: Vec<EntityType>,
-    pub(crate) names: Vec<String>,
+    pub(super) types: Vec<EntityType>,
+    pub(super) names: Vec<String>,
 }
 
 /// The flags that name them.

@@ -1,8 +1,8 @@
 //! `--describe`: prints the lag, the members or the state of a Streams group, in the columns of Kafka's tool.
 
-use super::super::group_tools::{GROUP, or_dash};
 use super::super::{ToolResult, print};
 use super::Args;
+use crate::group::describe::{GROUP, or_dash};
 use crate::table::{Layout, fit, joined};
 use coreline_client::groups::{Description, Groups, TopicPartition, rows};
 use coreline_client::in_words::printable;

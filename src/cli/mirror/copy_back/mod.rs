@@ -5,8 +5,8 @@ mod matching;
 
 use super::{describe_one, is_read_only, output};
 use crate::CommonArgs;
+use crate::client_config::options_of_file;
 use crate::dry_run::DryRun;
-use crate::kafka::client_config::options_of_file;
 use crate::terminal::note;
 use coreline_client::Admin;
 use coreline_client::fetched_records::Record;

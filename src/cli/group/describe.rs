@@ -1,17 +1,16 @@
-//! `--describe`: prints offsets and lag, members, or states of groups, in the columns of Kafka's tool. `coreline group`
-//! prints the same, and JSON.
+//! Formats offsets and lag, members, or states of groups: in the columns of `kafka-consumer-groups`, or as JSON.
 
-use super::super::group_tools::{self, GROUP, or_dash};
-use super::super::{ToolResult, print};
-use super::{Args, NAME};
-use crate::table::{Layout, fit, fixed};
-use crate::terminal::note;
+use crate::table::{Column, Layout, fit, fixed, joined};
 use coreline_client::groups::{Description, Groups, Line, Member, lines, rows};
 use coreline_client::in_words::printable;
 use coreline_client::lateness::{Lag, known_age, seconds};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
+
+/// The minimum width of a column with names.
+pub(crate) const NAME: usize = 15;
+pub(crate) const GROUP: Column<'static> = fit("GROUP", 15);
 
 /// The part of a group's description to print.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,23 +18,6 @@ pub(crate) enum Section {
     Offsets,
     Members,
     State,
-}
-
-pub(super) fn run(groups: &mut Groups, args: &Args, names: &[String]) -> ToolResult {
-    let what = match (args.members, &args.state) {
-        (true, _) => Section::Members,
-        (false, Some(_)) => Section::State,
-        (false, None) => Section::Offsets,
-    };
-    for name in names {
-        let (notice, table) = text(groups, name, what, args.verbose, &[])?;
-        // Not to standard output, where scripts skip the two lines before the first row.
-        if let Some(notice) = notice {
-            note(notice);
-        }
-        print(&table);
-    }
-    Ok(())
 }
 
 /// Returns what to know of a group's members if they do not read now, and the description of the group as a table. With `lags`, the
@@ -141,9 +123,18 @@ fn offsets(out: &mut String, group: &str, lines: &[Line<'_>], verbose: bool) {
     let _ = write!(out, "\n{}", Layout::Padded.table(&columns, lines.iter().map(cells)));
 }
 
+pub(crate) fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+/// Formats an assignment in Kafka's notation: `a:0,1;b:2`.
+pub(crate) fn assigned<'a>(topics: impl IntoIterator<Item = (&'a String, &'a Vec<i32>)>) -> String {
+    joined(topics.into_iter().map(|(topic, all)| format!("{topic}:{}", joined(BTreeSet::from_iter(all), ","))), ";")
+}
+
 /// Formats an assignment without its empty topics.
-fn assigned(assignment: &BTreeMap<String, Vec<i32>>) -> String {
-    let text = group_tools::assigned(assignment.iter().filter(|(_, partitions)| !partitions.is_empty()));
+fn assigned_or_dash(assignment: &BTreeMap<String, Vec<i32>>) -> String {
+    let text = assigned(assignment.iter().filter(|(_, partitions)| !partitions.is_empty()));
     or_dash(Some(text).filter(|text| !text.is_empty()))
 }
 
@@ -170,9 +161,9 @@ fn members(out: &mut String, group: &Description, verbose: bool) {
             m.client_id.clone(),
             m.assignment.values().map(Vec::len).sum::<usize>().to_string(),
             or_dash(m.epoch),
-            assigned(&m.assignment),
+            assigned_or_dash(&m.assignment),
             or_dash(m.epoch.and(group.epochs).map(|(_, assignment)| assignment)),
-            or_dash(m.target.as_ref().map(assigned)),
+            or_dash(m.target.as_ref().map(assigned_or_dash)),
         ]
     };
     let _ = write!(out, "\n{}", Layout::Padded.table(&columns, group.members.iter().map(cells)));

@@ -1,5 +1,7 @@
-//! Lines of comma-separated values, as `kafka-consumer-groups` exports and imports them.
+//! Offsets as lines of comma-separated values, as `kafka-consumer-groups` exports and imports them.
 
+use super::in_words::printable;
+use super::offset_reset::Offsets;
 use std::fmt::Write as _;
 
 /// Longer cells are always in quotes, as in Kafka's tool.
@@ -7,13 +9,13 @@ const PLAIN_CHARS_MAX: usize = 24;
 
 /// Returns what separates the cells of a line: a comma, if there is one. Spreadsheets write semicolons in many countries, and
 /// tabs into the clipboard.
-pub(super) fn separator(line: &str) -> char {
+fn separator(line: &str) -> char {
     [',', ';', '\t'].into_iter().find(|separator| line.contains(*separator)).unwrap_or(',')
 }
 
 /// Splits a line into its cells. Quotes around a cell are no part of it; two quotes in it stand for one. Spaces around
 /// cells, and a separator at the end of the line, are ignored.
-pub(super) fn parse_line(line: &str, separator: char) -> Result<Vec<String>, String> {
+fn parse_line(line: &str, separator: char) -> Result<Vec<String>, String> {
     let mut cells = Vec::new();
     let mut rest = line.trim();
     while !rest.is_empty() {
@@ -56,7 +58,7 @@ fn quoted_cell(text: &str) -> Result<(String, &str), String> {
 }
 
 /// Formats cells as a line without its end. Puts those in quotes that need it or, like Kafka's tool, may need it.
-pub(super) fn format_line(cells: &[&str]) -> String {
+pub fn format_line(cells: &[&str]) -> String {
     let mut line = String::new();
     for (index, cell) in cells.iter().enumerate() {
         let comma = if index > 0 { "," } else { "" };
@@ -68,6 +70,28 @@ pub(super) fn format_line(cells: &[&str]) -> String {
         };
     }
     line
+}
+
+/// Parses lines of `[group,]topic,partition,offset`, and skips those of other groups.
+pub fn parse_csv(file: &str, group: &str, only: bool) -> Result<Offsets, String> {
+    let (mut found, file) = (Offsets::new(), file.replace("\r\n", "\n").replace('\r', "\n"));
+    // Spreadsheets save empty rows as separators.
+    let is_blank = |line: &str| line.chars().all(|c| c.is_whitespace() || [',', ';'].contains(&c));
+    for (index, line) in file.lines().enumerate().filter(|(_, line)| !is_blank(line)) {
+        let wrong = || format!("line {}: {line:?}: expected [group,]topic,partition,offset", index + 1);
+        let cells = parse_line(line, separator(line)).map_err(|why| format!("{}: {why}", wrong()))?;
+        let cells: Vec<&str> = cells.iter().map(String::as_str).collect();
+        let (topic, partition, offset) = match cells[..] {
+            [topic, partition, offset] if only => (topic, partition, offset),
+            [of, topic, partition, offset] if of == group || of == printable(group) => (topic, partition, offset),
+            [_, _, _, _] => continue,
+            _ => return Err(wrong()),
+        };
+        let partition = partition.parse().map_err(|_| wrong())?;
+        found.insert((topic.to_owned(), partition), offset.parse().map_err(|_| wrong())?);
+    }
+    // With several groups, the file need not have offsets of each.
+    if found.is_empty() && only { Err(format!("No reset plan for group {group} found")) } else { Ok(found) }
 }
 
 #[cfg(test)]

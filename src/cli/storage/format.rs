@@ -4,7 +4,6 @@ use super::add_disk::format_log_dir;
 use super::first_users::first_changes;
 use super::first_voters::{Flags, Purpose, purpose};
 use crate::dry_run::DryRun;
-use crate::kafka::ToolResult;
 use crate::log::data_dir::{
     META_PROPERTIES, METADATA, lock_unless_new, names, properties, random_bytes, topics, write_file,
 };
@@ -272,7 +271,7 @@ fn stored_levels(purpose: &Purpose, levels: FeatureLevels) -> Result<FeatureLeve
 }
 
 /// Checks that a formatted directory belongs to this node and cluster. The messages are Kafka's.
-fn check(found: &MetaProperties, path: &Path, config: &BrokerConfig, cluster_id: &str) -> ToolResult {
+fn check(found: &MetaProperties, path: &Path, config: &BrokerConfig, cluster_id: &str) -> Result<(), String> {
     let (path, theirs, ours) = (path.display(), found.node_id, config.node_id);
     if found.cluster_id != cluster_id {
         return Err(format!("Invalid cluster.id in: {path}. Expected {cluster_id}, but read {}", found.cluster_id));
@@ -345,7 +344,7 @@ fn first_records(cluster_id: &str, levels: &FeatureLevels, changes: &[MetadataRe
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::storage::info;
+    use crate::storage::info;
     use clap::Parser;
     use coreline_cluster::controller::format::first_snapshot;
     use coreline_cluster::controller::raft_log::encode_snapshot;

@@ -1,31 +1,74 @@
-//! The ACLs that the flags of `kafka-acls` stand for, with Kafka's rules and messages.
+//! The flags of `coreline acl` and `kafka-acls`, and the ACLs that they stand for, with Kafka's rules and messages.
 
-use super::{Args, EntryFlags, Failure, ResourceFlags};
+use crate::failure::Failure;
 use coreline_client::acls::{Bindings, Entry, Pattern, Resource};
 use coreline_security::acl_binding::{CLUSTER_NAME, Operation, Permission, ResourceKind, WILDCARD};
 use std::collections::BTreeSet;
 
-/// Checks which flags are used together.
-pub(super) fn check(args: &Args) -> Result<(), Failure> {
-    let wrong = |why: &str| Err(Failure::Plain(why.to_owned()));
-    if args.bootstrap_server.is_none() && args.bootstrap_controller.is_none() {
-        return wrong("One of --bootstrap-server or --bootstrap-controller must be specified");
-    }
-    if [args.add, args.remove, args.list].iter().filter(|is_set| **is_set).count() != 1 {
-        return wrong("Command must include exactly one action: --list, --add, --remove. ");
-    }
-    if args.list {
-        let others = ["producer", "consumer", "allow-host", "allow-principal", "deny-host", "deny-principal"];
-        check_excluded(&args.entries, "list", &others)?;
-    }
-    if !args.principal.is_empty() && !args.list {
-        return wrong("The --principal option is only available if --list is set");
-    }
-    check_flags(&args.resources, &args.entries)
+// The flags that name resources.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ResourceFlags {
+    /// A topic, or * for all; may be repeated.
+    #[arg(long)]
+    topic: Vec<String>,
+    /// A group, or * for all; may be repeated.
+    #[arg(long)]
+    group: Vec<String>,
+    /// The cluster.
+    #[arg(long)]
+    cluster: bool,
+    /// A transactional id, or * for all; may be repeated.
+    #[arg(long, value_name = "ID")]
+    transactional_id: Vec<String>,
+    /// A delegation token, or * for all; may be repeated.
+    #[arg(long, value_name = "ID")]
+    delegation_token: Vec<String>,
+    /// A user principal as the resource, to control who may create or describe delegation tokens for it; may be
+    /// repeated.
+    #[arg(long, value_name = "PRINCIPAL")]
+    user_principal: Vec<String>,
+    /// The resource pattern type. literal matches the exact name, and prefixed matches all names that start with it.
+    /// To list or remove, also: any selects patterns of both types with exactly this name, and match selects all
+    /// patterns that apply to the resource.
+    #[arg(long, value_enum, ignore_case = true, default_value = "literal", value_name = "TYPE")]
+    resource_pattern_type: Pattern,
+}
+
+// The flags that say who may do what with them.
+#[derive(Debug, clap::Args)]
+pub(crate) struct EntryFlags {
+    /// The operation to allow or deny: All, Read, Write, Create, Delete, Alter, Describe, ClusterAction,
+    /// DescribeConfigs, AlterConfigs, IdempotentWrite, CreateTokens, DescribeTokens or TwoPhaseCommit; All by default.
+    /// May be repeated.
+    #[arg(long)]
+    operation: Vec<String>,
+    /// The principal to allow, such as User:alice, or User:* for all users; may be repeated.
+    #[arg(long, value_name = "PRINCIPAL")]
+    allow_principal: Vec<String>,
+    /// The principal to deny. Deny takes precedence over allow. May be repeated.
+    #[arg(long, value_name = "PRINCIPAL")]
+    deny_principal: Vec<String>,
+    /// The address from which --allow-principal may connect, or a CIDR range such as 10.0.0.0/8 (not supported by Kafka
+    /// brokers); by default * for any. May be repeated.
+    #[arg(long, value_name = "HOST")]
+    allow_host: Vec<String>,
+    /// The address from which --deny-principal may not connect, or a CIDR range; by default * for any. May be repeated.
+    #[arg(long, value_name = "HOST")]
+    deny_host: Vec<String>,
+    /// The permissions that a producer needs: Write, Describe and Create on --topic, Write and Describe on
+    /// --transactional-id.
+    #[arg(long)]
+    producer: bool,
+    /// The permissions that a consumer needs: Read and Describe on --topic, Read on --group.
+    #[arg(long)]
+    pub(crate) consumer: bool,
+    /// With --producer: also IdempotentWrite on the cluster, which older producers need.
+    #[arg(long)]
+    idempotent: bool,
 }
 
 /// Refuses the flags in `others`, because `flag` is set.
-fn check_excluded(args: &EntryFlags, flag: &str, others: &[&str]) -> Result<(), Failure> {
+pub(crate) fn check_excluded(args: &EntryFlags, flag: &str, others: &[&str]) -> Result<(), Failure> {
     let has = |flag: &str| match flag {
         "producer" => args.producer,
         "consumer" => args.consumer,
@@ -199,123 +242,4 @@ fn check_operations(found: &Bindings) -> Result<(), Failure> {
         }
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use clap::Parser;
-
-    fn args(line: &str) -> Args {
-        let line = format!("kafka-acls --bootstrap-server b:1 {line}");
-        Args::try_parse_from(line.split(' ')).unwrap_or_else(|error| panic!("{error}"))
-    }
-
-    /// Returns the ACLs of a command, each as `resource name pattern: principal host operation permission`.
-    fn bindings(line: &str) -> Result<Vec<String>, Failure> {
-        let args = args(line);
-        check(&args)?;
-        let mut found = Vec::new();
-        for (resource, entries) in entries_by_resource(&args.resources, &args.entries, args.add)? {
-            let kind = ResourceKind::from_code(resource.kind).expect("known").name();
-            let resource = format!("{kind} {} {}", resource.name, Pattern::name_of(resource.pattern));
-            if entries.is_empty() {
-                found.push(format!("{resource}: all"));
-            }
-            for entry in entries {
-                let operation = Operation::from_code(entry.operation).expect("known").name();
-                let permission = Permission::from_code(entry.permission).expect("known").name();
-                found.push(format!("{resource}: {} {} {operation} {permission}", entry.principal, entry.host));
-            }
-        }
-        Ok(found)
-    }
-
-    #[test]
-    fn flags_stand_for_acls_as_in_kafka() {
-        let table: [(&str, &[&str]); 7] = [
-            ("--add --topic t --allow-principal User:a", &["TOPIC t LITERAL: User:a * ALL ALLOW"]),
-            (
-                "--add --topic t --allow-principal User:a --allow-host h1 --allow-host h2 --operation describeConfigs",
-                &[
-                    "TOPIC t LITERAL: User:a h1 DESCRIBE_CONFIGS ALLOW",
-                    "TOPIC t LITERAL: User:a h2 DESCRIBE_CONFIGS ALLOW",
-                ],
-            ),
-            (
-                "--add --cluster --group g --deny-principal User:CN=b,O=c --operation Describe",
-                &[
-                    "GROUP g LITERAL: User:CN=b,O=c * DESCRIBE DENY",
-                    "CLUSTER kafka-cluster LITERAL: User:CN=b,O=c * DESCRIBE DENY",
-                ],
-            ),
-            (
-                "--add --producer --idempotent --topic t --transactional-id x --resource-pattern-type prefixed \
-                 --allow-principal User:a",
-                &[
-                    "TOPIC t PREFIXED: User:a * WRITE ALLOW",
-                    "TOPIC t PREFIXED: User:a * CREATE ALLOW",
-                    "TOPIC t PREFIXED: User:a * DESCRIBE ALLOW",
-                    "CLUSTER kafka-cluster LITERAL: User:a * IDEMPOTENT_WRITE ALLOW",
-                    "TRANSACTIONAL_ID x PREFIXED: User:a * WRITE ALLOW",
-                    "TRANSACTIONAL_ID x PREFIXED: User:a * DESCRIBE ALLOW",
-                ],
-            ),
-            (
-                "--add --producer --consumer --topic t --group g --allow-principal User:a",
-                &[
-                    "TOPIC t LITERAL: User:a * READ ALLOW",
-                    "TOPIC t LITERAL: User:a * WRITE ALLOW",
-                    "TOPIC t LITERAL: User:a * CREATE ALLOW",
-                    "TOPIC t LITERAL: User:a * DESCRIBE ALLOW",
-                    "GROUP g LITERAL: User:a * READ ALLOW",
-                ],
-            ),
-            ("--remove --topic t --resource-pattern-type MATCH", &["TOPIC t MATCH: all"]),
-            (
-                "--remove --user-principal User:a --delegation-token d",
-                &["DELEGATION_TOKEN d LITERAL: all", "USER User:a LITERAL: all"],
-            ),
-        ];
-        for (line, expected) in table {
-            assert_eq!(bindings(line), Ok(expected.iter().map(|acl| (*acl).to_owned()).collect()), "{line}");
-        }
-    }
-
-    #[test]
-    fn wrong_flags_have_kafkas_messages() {
-        for (line, expected) in [
-            ("--topic t", "Command must include exactly one action: --list, --add, --remove. "),
-            ("--add --list --topic t", "Command must include exactly one action: --list, --add, --remove. "),
-            ("--list --producer --topic t", "Option \"[list]\" can't be used with option \"[producer]\""),
-            ("--add --consumer --operation Read", "Option \"[consumer]\" can't be used with option \"[operation]\""),
-            ("--add --topic t --principal User:a", "The --principal option is only available if --list is set"),
-            ("--add --producer", "With --producer you must specify a --topic"),
-            ("--add --idempotent --topic t", "The --idempotent option is only available if --producer is set"),
-            ("--add --consumer --topic t", "With --consumer you must specify a --topic and a --group and no --cluster"),
-            (
-                "--add --consumer --topic t --group g --cluster",
-                "With --consumer you must specify a --topic and a --group",
-            ),
-            ("--add --topic t", "You must specify one of: --allow-principal, --deny-principal when trying"),
-            ("--add --allow-principal User:a", "You must provide at least one resource: --topic <topic>"),
-            (
-                "--add --topic t --resource-pattern-type any --allow-principal User:a",
-                "A '--resource-pattern-type' value of 'ANY' is not valid when adding acls.",
-            ),
-            (
-                "--add --group g --operation Write --allow-principal User:a",
-                "ResourceType GROUP only supports operations [ALL, READ, DELETE, DESCRIBE,",
-            ),
-            ("--add --topic t --operation Fly --allow-principal User:a", "ResourceType TOPIC only supports operations"),
-        ] {
-            match bindings(line) {
-                Err(Failure::Plain(why)) => assert!(why.starts_with(expected), "{line}: {why}"),
-                other => panic!("{line}: {other:?}"),
-            }
-        }
-        let alice = bindings("--add --topic t --allow-principal alice");
-        let why = "expected a string in format principalType:principalName but got alice";
-        assert_eq!(alice, Err(Failure::Error(why.to_owned())));
-    }
 }

@@ -1,15 +1,14 @@
-//! `--reset-offsets`: plans, prints and commits new offsets of groups without members.
+//! Plans and formats the new offsets of a group, for `coreline group reset` and the `--reset-offsets` of Kafka's tools.
 
-use super::super::group_tools::report;
-use super::super::{ToolResult, print};
-use super::{Args, NAME, csv, failed, named_partitions};
+use super::describe::NAME;
 use crate::table::{Layout, fit, fixed, lines};
-use crate::terminal::note;
+use crate::terminal::{note, print_or_exit};
 use crate::text_input::read_file;
-use coreline_client::groups::{Groups, TopicPartition};
-use coreline_client::in_words::{not_hosted, parse_date_time, printable};
+use coreline_client::groups::{Groups, TopicPartition, named_partitions};
+use coreline_client::in_words::{not_hosted, parse_date_time};
 use coreline_client::now_ms;
-use coreline_client::offset_reset::{self, Limit, Offsets, state_with_members, within_logs};
+use coreline_client::offset_reset::{self, Limit, Offsets, within_logs};
+use coreline_client::offsets_csv::{format_line, parse_csv};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
@@ -54,35 +53,8 @@ pub(crate) struct Scope<'a> {
     pub is_native: bool,
 }
 
-pub(super) fn run(groups: &mut Groups, args: &Args, names: &[String]) -> ToolResult {
-    if !args.execute && !args.dry_run {
-        note("WARN: No action will be performed as the --execute option is missing.");
-    }
-    let scope = Scope { topics: &args.topic, all_topics: args.all_topics, is_new: false, is_native: false };
-    let (mut planned, mut result) = (BTreeMap::new(), Ok(()));
-    for name in names {
-        if let Some(state) = state_with_members(groups, name).map_err(failed)? {
-            result = refuse_active(name, &state);
-            continue;
-        }
-        let plan = plan(groups, &args.target, scope, name, names.len() == 1).map_err(failed)?;
-        if args.execute {
-            groups.commit(name, &plan).map_err(failed)?;
-        }
-        planned.insert(name.clone(), plan);
-    }
-    print(&if args.export { export(&planned) } else { table(&planned) });
-    result
-}
-
-/// Says that a group with members is not reset.
-pub(in crate::kafka) fn refuse_active(group: &str, state: &str) -> ToolResult {
-    let why = format!("the group '{}' is inactive, but the current state is {state}.", printable(group));
-    report("Assignments can only be reset if ", Err(why))
-}
-
 /// Returns the group, the topic, the partition and the offset of each new offset.
-pub(in crate::kafka) fn rows(planned: &BTreeMap<String, Offsets>) -> impl Iterator<Item = [String; 4]> {
+pub(crate) fn rows(planned: &BTreeMap<String, Offsets>) -> impl Iterator<Item = [String; 4]> {
     planned.iter().flat_map(|(group, plan)| {
         plan.iter()
             .map(move |((topic, index), offset)| [group.clone(), topic.clone(), index.to_string(), offset.to_string()])
@@ -96,8 +68,7 @@ pub(crate) fn table(planned: &BTreeMap<String, Offsets>) -> String {
 
 /// Formats the offsets as lines that `--from-file` can read. The lines name the group only if there are several groups.
 pub(crate) fn export(planned: &BTreeMap<String, Offsets>) -> String {
-    let line =
-        |row: [String; 4]| csv::format_line(&row.each_ref().map(String::as_str)[usize::from(planned.len() <= 1)..]);
+    let line = |row: [String; 4]| format_line(&row.each_ref().map(String::as_str)[usize::from(planned.len() <= 1)..]);
     lines(rows(planned).map(line)) + "\n"
 }
 
@@ -170,7 +141,7 @@ fn warn(limit: &Limit, is_native: bool) {
         Limit::NoLaterRecord((topic, index)) if is_native => {
             note(format_args!("WARN {topic}-{index} has no record from that time on, so it is reset to its end"));
         }
-        Limit::NoLaterRecord((topic, index)) => print(&format!(
+        Limit::NoLaterRecord((topic, index)) => print_or_exit(&format!(
             "\nWarn: Partition {index} from topic {topic} is empty. Falling back to latest known offset.\n"
         )),
     }
@@ -200,30 +171,8 @@ fn partitions_to_reset(
     if missing.is_empty() { Ok(found) } else { Err(format!("The partitions \"{}\" do not exist", missing.join(","))) }
 }
 
-/// Parses lines of `[group,]topic,partition,offset`, and skips those of other groups.
-fn parse_csv(file: &str, group: &str, only: bool) -> Result<Offsets, String> {
-    let (mut found, file) = (Offsets::new(), file.replace("\r\n", "\n").replace('\r', "\n"));
-    // Spreadsheets save empty rows as separators.
-    let is_blank = |line: &str| line.chars().all(|c| c.is_whitespace() || [',', ';'].contains(&c));
-    for (index, line) in file.lines().enumerate().filter(|(_, line)| !is_blank(line)) {
-        let wrong = || format!("line {}: {line:?}: expected [group,]topic,partition,offset", index + 1);
-        let cells = csv::parse_line(line, csv::separator(line)).map_err(|why| format!("{}: {why}", wrong()))?;
-        let cells: Vec<&str> = cells.iter().map(String::as_str).collect();
-        let (topic, partition, offset) = match cells[..] {
-            [topic, partition, offset] if only => (topic, partition, offset),
-            [of, topic, partition, offset] if of == group || of == printable(group) => (topic, partition, offset),
-            [_, _, _, _] => continue,
-            _ => return Err(wrong()),
-        };
-        let partition = partition.parse().map_err(|_| wrong())?;
-        found.insert((topic.to_owned(), partition), offset.parse().map_err(|_| wrong())?);
-    }
-    // With several groups, the file need not have offsets of each.
-    if found.is_empty() && only { Err(format!("No reset plan for group {group} found")) } else { Ok(found) }
-}
-
 /// Parses a duration to milliseconds. The error quotes it.
-pub(in crate::kafka) fn parse_duration(text: &str) -> Result<i64, String> {
+fn parse_duration(text: &str) -> Result<i64, String> {
     crate::units::parse_age(text).map_err(|why| format!("{text}: {why}"))
 }
 

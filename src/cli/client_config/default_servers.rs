@@ -12,7 +12,7 @@ const VARIABLE: &str = "CORELINE_BOOTSTRAP_SERVER";
 
 /// Returns the addresses in the file of this process, unless it has been given others. The command itself reports what is
 /// wrong with the file.
-pub(super) fn servers_of_file() -> Option<String> {
+pub(crate) fn servers_of_file() -> Option<String> {
     let words: Vec<String> = env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
     if env::var_os(VARIABLE).is_some() || words.iter().any(|word| word.starts_with("--bootstrap")) {
         return None;

@@ -1,4 +1,4 @@
-//! Settings of Kafka's clients, as its tools take them from property files and flags.
+//! Settings of Kafka's clients, as commands and Kafka's tools take them from property files and flags.
 //!
 //! A tool uses the settings that mean something here, refuses others that would change its result, and names the rest in a
 //! warning. It refuses those of TLS and SASL if nothing says whether to use them: ignoring them would send
@@ -8,22 +8,18 @@ mod default_servers;
 mod librdkafka;
 mod results;
 
-pub(crate) use default_servers::with_servers_of_file;
+pub(crate) use default_servers::{servers_of_file, with_servers_of_file};
 pub(crate) use results::Part;
 
 use crate::client_security::read_security;
 use crate::config::load::ThisProcess;
 use crate::table::joined;
-use coreline_client::Admin;
-use coreline_client::nodes::Listing;
-use coreline_client::quorum::connect_to_any;
 use coreline_config::replace_variables_of_client;
-use coreline_connection::{Client, ConnectOptions, Security};
-use kafka_protocol::messages::DescribeClusterResponse;
+use coreline_connection::{ConnectOptions, Security};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -33,69 +29,6 @@ const JAAS: &str = "sasl.jaas.config";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The settings that begin with it say where the values of variables are.
 const PROVIDERS: &str = "config.providers";
-
-/// Flags of all tools that administer a cluster.
-#[derive(Debug, clap::Args)]
-pub(super) struct ConnectionArgs {
-    /// The brokers to connect to, separated by commas.
-    #[arg(long, env = "CORELINE_BOOTSTRAP_SERVER", value_name = "HOST:PORT")]
-    pub(super) bootstrap_server: String,
-    /// A properties file with settings of the client: client.id, request.timeout.ms, security.protocol, …
-    #[arg(long, env = "CORELINE_COMMAND_CONFIG", value_name = "FILE")]
-    pub(super) command_config: Option<PathBuf>,
-}
-
-impl ConnectionArgs {
-    /// Returns the settings of all connections of the tool.
-    pub(super) fn options(&self) -> Result<ConnectOptions, String> {
-        connect_options(self.command_config.as_deref())
-    }
-
-    /// Connects to the first broker that answers.
-    pub(super) fn connect(&self) -> Result<Client, String> {
-        Ok(Client::connect(&self.bootstrap_server, self.options()?)?)
-    }
-}
-
-/// Whom to connect to, for tools that ask brokers or controllers.
-#[derive(Debug, clap::Args)]
-pub(super) struct NodesArgs {
-    /// The brokers to connect to, separated by commas. Without this flag and --bootstrap-controller, those in the
-    /// environment variable CORELINE_BOOTSTRAP_SERVER.
-    #[arg(long, value_name = "HOST:PORT")]
-    bootstrap_server: Option<String>,
-    /// The controllers to connect to, separated by commas, instead of brokers.
-    #[arg(long, value_name = "HOST:PORT", conflicts_with = "bootstrap_server")]
-    bootstrap_controller: Option<String>,
-}
-
-impl NodesArgs {
-    /// Returns true if the tool asks controllers.
-    pub(super) const fn are_controllers(&self) -> bool {
-        self.bootstrap_controller.is_some()
-    }
-
-    /// Connects to the first broker that answers, or to the active controller.
-    pub(super) fn connect(&self, options: &ConnectOptions) -> Result<Client, String> {
-        // Not by clap: for it, the variable would be a flag, beside which there may be no controllers.
-        let usual = std::env::var("CORELINE_BOOTSTRAP_SERVER").ok().or_else(default_servers::servers_of_file);
-        let brokers = self.bootstrap_server.as_deref().or(usual.as_deref());
-        connect_to_any(brokers, self.bootstrap_controller.as_deref(), options)
-    }
-
-    /// Asks for the nodes of the cluster: the brokers, or the controllers.
-    pub(super) fn describe_cluster(&self, client: &mut Client) -> Result<DescribeClusterResponse, String> {
-        if self.are_controllers() {
-            return Admin::new(client).describe_nodes(Listing::Controllers);
-        }
-        Ok(Admin::new(client).describe_cluster(Listing::ServingBrokers)?)
-    }
-}
-
-/// Returns the settings of all connections of a tool with this `--command-config`.
-pub(super) fn connect_options(command_config: Option<&Path>) -> Result<ConnectOptions, String> {
-    options_of_file(command_config, super::TIMEOUT.into())
-}
 
 /// Returns the settings of connections that a properties file has. `otherwise` has the values of those that are
 /// missing.
@@ -153,7 +86,7 @@ impl ClientConfig {
     }
 
     /// Takes a setting that is a number.
-    pub(super) fn take_number<T: FromStr>(&mut self, key: &str) -> Result<Option<T>, String> {
+    pub(crate) fn take_number<T: FromStr>(&mut self, key: &str) -> Result<Option<T>, String> {
         let parse = |text: String| {
             text.trim()
                 .parse()
@@ -200,7 +133,7 @@ impl ClientConfig {
     }
 
     /// Drops the settings of TLS and SASL: they are not those of a client.
-    pub(super) fn forget_security(&mut self) {
+    pub(crate) fn forget_security(&mut self) {
         self.0.retain(|key, _| !is_of_security(key));
     }
 
@@ -238,7 +171,7 @@ impl ClientConfig {
 }
 
 /// Reads a file in the format of Java's `Properties`. If a key is set twice, the last value counts.
-pub(super) fn read_properties(path: &Path) -> Result<BTreeMap<String, String>, String> {
+pub(crate) fn read_properties(path: &Path) -> Result<BTreeMap<String, String>, String> {
     let file = std::fs::read(path).map_err(|e| format!("{}: {e}", path.display()))?;
     let found = coreline_config::read_properties(&file).map_err(|e| format!("{}: {e}", path.display()))?;
     Ok(found.into_iter().map(|property| (property.key, property.value)).collect())
@@ -246,7 +179,7 @@ pub(super) fn read_properties(path: &Path) -> Result<BTreeMap<String, String>, S
 
 /// Reads a properties file and the settings `name=value` of a repeated flag, which take precedence over the file. Each
 /// flag has one setting: a comma may be a separator's value.
-pub(super) fn read_settings(
+pub(crate) fn read_settings(
     file: Option<&Path>,
     flag: &str,
     settings: &[String],
