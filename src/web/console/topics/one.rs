@@ -46,8 +46,7 @@ fn ask(
     (sees_sizes, sees_settings): (bool, bool),
 ) -> Result<Details, Trouble> {
     let mut logs = Logs::open(&work.access, topic)?;
-    let needed =
-        || Err(format!("viewing them requires an ACL that allows DESCRIBE_CONFIGS on Kind::Topic {topic}").into());
+    let needed = || Err(format!("viewing them requires an ACL that allows DESCRIBE_CONFIGS on TOPIC {topic}").into());
     let Uses { mut topics, failures } = Uses::gather(&work.access, &[topic.to_owned()], sees_sizes)?;
     Ok(Details {
         used: topics.remove(topic).unwrap_or_default(),
