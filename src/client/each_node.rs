@@ -44,9 +44,7 @@ impl NodeClient {
             self.client = None;
             let ClientError::Io { cause, .. } = error else { return error.to_string() };
             let is_closed = matches!(cause.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset);
-            // A request of the console is forwarded, and gets the reason instead of a closed connection. Released
-            // brokers send one error code for all reasons, so only the text tells that they do not know the API.
-            if is_new && is_closed || cause.to_string().contains("unknown API key") {
+            if is_new && is_closed {
                 return self.explain_closed();
             }
             format!("no response from {}: {cause}", self.address)
