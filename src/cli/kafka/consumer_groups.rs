@@ -4,17 +4,16 @@
 
 use super::group_tools::{connect, delete_each, print_deleted, refuse_active, report};
 use super::{ToolResult, print};
+use crate::group::describe::{self, NAME, Section};
+use crate::group::new_offsets::{self, Scope};
 use crate::table::{Layout, fixed, lines};
+use crate::terminal::note;
 use clap::{ArgGroup, Parser};
 use coreline_client::error_name;
 use coreline_client::groups::{Groups, Listed, TopicPartition, capitalised, named_partitions};
 use coreline_client::in_words::printable;
-use std::collections::BTreeMap;
-
-use crate::group::describe::{self, NAME, Section};
-use crate::group::new_offsets::{self, Scope};
-use crate::terminal::note;
 use coreline_client::offset_reset::state_with_members;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 /// List, describe, reset and delete consumer groups.
