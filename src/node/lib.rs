@@ -32,7 +32,7 @@
 //! `src/testing/tidy.rs` holds the table of imports that are allowed between them.
 //!
 //! The compiler emits the body of an `async fn` in the crate that polls it. So whatever runs for each record is spawned or boxed
-//! by a plain function of this crate, which is optimised for speed.
+//! by a plain function of this crate, and so gets the optimisation level of this crate.
 //!
 //! # State that shards share
 //!

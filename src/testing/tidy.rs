@@ -616,6 +616,15 @@ fn only_the_start_of_a_node_needs_the_backends_of_a_real_machine() {
 }
 
 #[test]
+fn commands_do_not_import_from_kafkas_tools() {
+    let imports = Imports::read(&sources());
+    // These two list all commands and tools.
+    let is_outside = |file: &str| !is_within(file, "cli/kafka") && !["cli/lib", "cli/manual"].contains(&file);
+    let wrong = imports.below("cli/").filter(|(file, imported)| is_outside(file) && is_within(imported, "cli/kafka"));
+    report(&Vec::from_iter(wrong.map(|(file, imported)| format!("{file} must not import {imported}"))));
+}
+
+#[test]
 fn pages_show_everything_as_text() {
     let sources = sources();
     let unescaped = sources.iter().filter(|s| s.path.starts_with("src/web/") && s.code().contains("_already_escaped"));
