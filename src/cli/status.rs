@@ -307,6 +307,12 @@ fn print_unavailable(out: &mut String, unavailable: &[Unavailable]) {
         }
     }
     print_rest(out, unavailable.len());
+    if unavailable.len() > NAMED_MAX {
+        let _ = writeln!(
+            out,
+            "              To hold an election in all of them, write --all-topic-partitions instead of --topic and --partition."
+        );
+    }
 }
 
 /// Names the topics with a single replica, if there are any.
