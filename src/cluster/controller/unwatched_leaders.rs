@@ -11,13 +11,22 @@
 //! 3 starts and reports its log          3     2          3
 //! ```
 //!
+//! This needs a quorum that works without the other replicas. In a cluster of 3 nodes that all vote, the last one is left without a
+//! quorum, treats `acks=1` as `acks=all`, and is therefore not awaited.
+//!
 //! The replica stays eligible, so it leads if the leader returns without its disk, or in an unclean election. Nothing is stored:
 //! each active controller begins with the metadata that it finds.
 
 use super::broker_list::BrokerList;
-use super::image::ClusterImage;
+use super::image::{ClusterImage, PartitionImage};
 use coreline_formats::ids::{BrokerId, PartitionId};
 use std::collections::BTreeMap;
+
+/// Returns true if the voters are a quorum without the replicas that are out of sync.
+fn has_quorum_without_others(image: &ClusterImage, partition: &PartitionImage) -> bool {
+    let is_out_of_sync = |node: &BrokerId| partition.is_on(*node) && !partition.isr.contains(node);
+    2 * image.voters.values().filter(|voter| is_out_of_sync(&voter.node)).count() < image.voters.len()
+}
 
 /// What the active controller found at the beginning of its term, and has not seen change since.
 #[derive(Clone, Debug, Default)]
@@ -25,7 +34,7 @@ pub struct UnwatchedLeaders {
     term: u64,
     /// The epochs of the registrations whose processes have sent no heartbeat in this term.
     silent: BTreeMap<BrokerId, i64>,
-    /// The ISR of each partition that had eligible replicas.
+    /// The ISR of each partition whose eligible replicas may lack acknowledged records.
     in_sync: BTreeMap<PartitionId, BrokerList>,
 }
 
@@ -38,8 +47,9 @@ impl UnwatchedLeaders {
         self.silent = image.brokers.iter().map(|(id, broker)| (*id, broker.epoch)).collect();
         self.in_sync.clear();
         for topic in image.topics() {
-            let with_eligible = topic.partitions.iter().enumerate().filter(|(_, it)| !it.eligible.is_empty());
-            self.in_sync.extend(with_eligible.map(|(at, it)| (topic.partition_id(at), it.isr.clone())));
+            let is_at_risk = |it: &PartitionImage| !it.eligible.is_empty() && has_quorum_without_others(image, it);
+            let at_risk = topic.partitions.iter().enumerate().filter(|(_, it)| is_at_risk(it));
+            self.in_sync.extend(at_risk.map(|(at, it)| (topic.partition_id(at), it.isr.clone())));
         }
     }
 

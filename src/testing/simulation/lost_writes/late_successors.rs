@@ -67,6 +67,10 @@ fn the_last_node_of_a_cluster_that_shuts_down_acknowledges_nothing_that_only_it_
         }
         // Its lease still holds. But the others may return without it, and one of them is eligible.
         assert!(!cluster.try_write(leader, 1).await);
+        cluster.hosts.all[leader].stop().await;
+        cluster.hosts.all[leader].stay_down();
+        cluster.start(&[next, last]);
+        assert_eq!(cluster.next_leader(leader).await, last, "nothing is gained by waiting for the last node");
     });
 }
 
