@@ -324,7 +324,9 @@ async fn cut(
         }
         code if is_temporary(world, code) || code == Some(ErrorCode::NotLeaderOrFollower) => Err(Lost),
         // A new leader may not know yet how far its predecessor was, until it has told that high watermark itself.
-        Some(ErrorCode::OffsetOutOfRange) if world.is_replicated() && floor.0 < to => Err(Lost),
+        Some(ErrorCode::OffsetOutOfRange | ErrorCode::OffsetNotAvailable) if world.is_replicated() && floor.0 < to => {
+            Err(Lost)
+        }
         // The topic may be deleted or not be known to all cores, or there is a new topic of this name with a shorter log.
         Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::OffsetOutOfRange)
             if !world.oracle.borrow().topics.get(life).has(connection.server, index as i32, asked_at) =>
