@@ -62,8 +62,8 @@ const SESSION_EVICTION_MS: i64 = 120_000;
 /// The size limit of a response while many bytes are being sent to slow clients. The first batch is always sent whole.
 const SMALL_RESPONSE: i32 = 256 << 10;
 
-/// A larger limit of a partition does not raise what each core may read for a response. Less in tests, which read little.
-const PARTITION_BYTES_MAX: usize = if cfg!(test) { 32 << 10 } else { 4 << 20 };
+/// A larger limit of a partition does not raise what each core may read for a response.
+const PARTITION_BYTES_MAX: usize = 4 << 20;
 
 /// How many fetches of a shard may read on other shards at the same time. Old records may take long, and producers and new
 /// metadata need the rest of the credits for calls.

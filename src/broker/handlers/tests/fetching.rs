@@ -356,15 +356,16 @@ fn size_limits_apply_across_shards_except_to_the_first_batch() {
 fn each_core_reads_its_part_of_a_response() {
     let node = Node::start(1, &[]);
     node.world.block_on(async {
-        node.create("t", 3, &[("retention.ms", "-1")]).await;
+        node.create("t", 9, &[("retention.ms", "-1")]).await;
         let mut client = node.connect().await;
-        for index in [0, 0, 1, 1, 2, 2] {
+        for index in 0..9 {
             put(&mut client, index, &"v".repeat(50_000)).await;
         }
-        let all = (0..3).map(|index| wanted(index, 0)).collect();
-        let response = client.ask(12, &fetch(0, all).with_max_bytes(160_000)).await;
+        let all = (0..9).map(|index| wanted(index, 0).with_partition_max_bytes(60_000)).collect();
+        let response = client.ask(12, &fetch(0, all).with_max_bytes(360_000)).await;
         let found: Vec<usize> = partitions_of(&response).iter().map(|(.., values)| values.len()).collect();
-        assert_eq!(found, [1, 1, 1]);
+        // The response has room for 7 batches, but each of the 3 cores only for 2.
+        assert_eq!(found.iter().sum::<usize>(), 6, "{found:?}");
     });
 }
 
