@@ -64,6 +64,7 @@ const EDGES_WITHOUT_IO: &[(&str, Edges)] = &[
             ("pattern", &[]),
             ("protobuf_wire", &[]),
             ("sealed", &[]),
+            ("internal_topics", &["log", "protocol"]),
             ("text", &[]),
             ("protocol", &["ids", "error_code"]),
             ("log", &["ids", "error_code", "cow_map", "text"]),

@@ -97,7 +97,7 @@ impl Loader {
             None => {
                 // A write copies what was read.
                 let _memory = self.loads.reserve(2 * to.saturating_sub(from).min(READ_BYTES as u64) as usize).await;
-                write_again(&self.common.rt, &*file, from, to).await.map_err(failed)?;
+                write_again(&self.common.rt, &file, from, to).await.map_err(failed)?;
             }
         }
         // A segment may end with a block that is padded with zeros, as after every write. Indexes need their exact

@@ -141,7 +141,7 @@ impl SegmentWriter {
             let path = self.files.segment_path(partition, base, kind);
             let file = guard.open(&path, true).await.map_err(|e| self.common.lifecycle.write_failed(e))?;
             if unsettled {
-                write_again(&self.common.rt, &*file, 0, written)
+                write_again(&self.common.rt, &file, 0, written)
                     .await
                     .map_err(|e| self.common.lifecycle.write_failed(e))?;
             }
