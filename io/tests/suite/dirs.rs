@@ -140,7 +140,7 @@ pub(crate) async fn missing_files_and_directories_are_not_found(rt: Runtime, env
 pub(crate) async fn lock_twice(rt: Runtime, env: Env) {
     let (one, two) = (env.path("one.lock"), env.path("two.lock"));
     let held = rt.try_lock(&one).unwrap();
-    let refused = rt.try_lock(&one).err().expect("the lock is held");
+    let refused = rt.try_lock(&one).expect_err("the lock is held");
     assert_eq!(refused.kind, IoErrorKind::Locked, "{refused}");
     let _other = rt.try_lock(&two).unwrap();
     drop(held);
