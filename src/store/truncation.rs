@@ -150,7 +150,14 @@ impl Truncation {
             return Ok(false);
         }
         let guard = self.storage.files.invalidate(partition).await.map_err(read_failed)?;
-        guard.mark_rewritten().await.map_err(read_failed)?;
+        let mut marked = guard.mark_rewritten().await;
+        if marked.as_ref().is_err_and(|error| error.kind == IoErrorKind::StorageFull) {
+            // Without the truncation, a follower cannot free the segment that it ends in.
+            let _alone = self.storage.reserve.use_alone().await;
+            self.storage.reserve.spend_half(&self.common.rt, &self.common.lifecycle).await;
+            marked = guard.mark_rewritten().await;
+        }
+        marked.map_err(read_failed)?;
         self.storage.high_watermarks.expect_shorter_log(partition, cut_offset).await;
         // Journal the truncation first. The journal may hold the last of the removed batches without those before them:
         // a replay after a crash must not add them behind the truncated segments.

@@ -308,3 +308,28 @@ fn a_truncation_takes_half_of_the_reserve() {
     });
     assert!(fatals.borrow().is_empty());
 }
+
+#[test]
+fn a_truncation_takes_the_reserve_for_its_rewrite_number() {
+    let (world, node) = world(16);
+    let fatals = Fatals::default();
+    let reserve = || node.files().iter().find(|(path, _)| path.ends_with("reserve")).map_or(0, |(_, len)| *len);
+    world.block_on(async {
+        let store = open_with_reserve(&node, &fatals).await;
+        until(&node, || reserve() == RESERVE).await;
+        for number in 0..2 {
+            store.append(id(0), batch_of(&[number], 100), LOCAL).await.expect("acked");
+        }
+        node.disk_faults(|f| {
+            f.no_room(DiskOp::Write, "segments-rewritten");
+            f.slow(DiskOp::Sync, "reserve", Duration::from_millis(10));
+        });
+        let frees_space = async {
+            until(&node, || reserve() == RESERVE / 2).await;
+            node.disk_faults(|f| f.clear());
+        };
+        let (truncated, ()) = join(store.log(id(0)).truncate(Offset(1)), frees_space).await;
+        assert_eq!(truncated.expect("there is a reserve for it").log_end, Offset(1));
+    });
+    assert!(fatals.borrow().is_empty());
+}
