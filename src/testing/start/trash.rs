@@ -119,31 +119,32 @@ fn commands_and_the_console_say_how_to_lift_the_protection() {
     assert_eq!(act("delete-topic", "apply").0, 303);
 }
 
-/// Protection is a setting of each cluster. A mirror that stopped at a DeleteRecords would keep records for ever, because it cannot
-/// tell that from the retention of its source.
+/// Protection is a setting of each cluster. A DeleteRecords at the source does not reach a protected copy.
 #[test]
-fn a_mirror_neither_copies_nor_lifts_protection_and_follows_the_log_start() {
+fn a_mirror_neither_copies_nor_lifts_protection_and_follows_the_log_start_only_without_it() {
     let dirs = [directory(), directory()];
     let [source, copy] = dirs.each_ref().map(|dir| Node::start(dir.path(), &["coreline.cores=1"]));
     let protect =
         |node: &Node, topic| node.ok(&["topic", "alter", topic, "--config", "coreline.deletion.protection=true"], "");
-    for topic in ["here", "there"] {
+    for topic in ["here", "there", "open"] {
         source.ok(&["produce", topic], &lines(0..5));
     }
     protect(&source, "there");
     copy.ok(&["mirror", "create", "m", "--from", &source.address], "");
     copy.ok(&["mirror", "verify", "m"], "");
     protect(&copy, "here");
-    source.ok(&["topic", "delete-records", "here", "--before", "2"], "");
-    source.ok(&["produce", "here"], &lines(5..6));
-    eventually("the log start is not followed", || (copy.values("here") == expected(2..6)).then_some(()));
+    for topic in ["here", "open"] {
+        source.ok(&["topic", "delete-records", topic, "--before", "2"], "");
+        source.ok(&["produce", topic], &lines(5..6));
+    }
+    eventually("the log start is not followed", || (copy.values("open") == expected(2..6)).then_some(()));
 
     let refused = copy.fails(&["mirror", "delete", "m", "--delete-topics"], "");
     assert!(refused.contains("'here' is protected"), "{refused}");
     // A promotion waits for these records, and copies the settings once more.
     source.ok(&["produce", "here"], &lines(6..7));
     copy.ok(&["mirror", "promote", "m"], "");
-    assert_eq!(copy.values("here"), expected(2..7));
+    assert_eq!(copy.values("here"), expected(0..7));
     assert!(copy.fails(&["topic", "delete", "here"], "").contains("is protected"));
     copy.ok(&["topic", "delete", "there"], "");
 }

@@ -244,7 +244,7 @@ fn interrupts_avoid_the_hyper_threads_of_shards() {
 #[test]
 fn nothing_is_changed_without_an_undo_record_or_outside_of_the_tunables() {
     let fixture = Fixture::untuned();
-    fixture.put("run/coreline-tune/undo.new/in-the-way", "");
+    fixture.put("run/coreline-tune/undo.tmp/in-the-way", "");
     let before = fixture.values();
     let (code, _, error) = fixture.tune(&["--apply"]);
     assert!(code == Some(1) && error.contains("nothing was changed: cannot write "), "{error}");
