@@ -4,6 +4,7 @@
 
 use clap::Parser;
 use coreline_bench::load::{self, Workload};
+use coreline_formats::failure;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -29,8 +30,8 @@ enum Arguments {
 
 fn main() -> ExitCode {
     let done = match Arguments::parse() {
-        Arguments::Run(workload) => load::run(&workload).map(|r| r.text()).map_err(|e| e.to_string()),
-        Arguments::Groups(workload) => load::run_groups(&workload).map_err(|e| e.to_string()),
+        Arguments::Run(workload) => load::run(&workload).map(|r| r.text()).map_err(|e| failure!("{e}")),
+        Arguments::Groups(workload) => load::run_groups(&workload).map_err(|e| failure!("{e}")),
         Arguments::Table { files } => load::read_results(&files).map(|results| load::markdown_table(&results)),
         Arguments::Page { files } => load::read_results(&files).map(|results| load::html_page(&results, &[])),
     };

@@ -10,6 +10,7 @@ use coreline_cluster::controller::commands::AuditLogSettings;
 use coreline_cluster::controller::feature_updates::awaits_first_levels;
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome};
 use coreline_config::BrokerConfig;
+use coreline_formats::Error;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::batch::{BatchBuilder, Compression};
 use coreline_formats::protocol::topic_name::AUDIT_TOPIC;
@@ -48,7 +49,7 @@ pub trait Destination {
     fn submit(&self, command: Command) -> impl Future<Output = Result<Outcome, CommandError>>;
 
     /// Appends a batch at the leader of the partition, and waits for the in-sync replicas.
-    fn append(&self, id: PartitionId, leader: BrokerId, batch: Bytes) -> impl Future<Output = Result<(), String>>;
+    fn append(&self, id: PartitionId, leader: BrokerId, batch: Bytes) -> impl Future<Output = Result<(), Error>>;
 }
 
 /// Why events cannot be written.
@@ -221,7 +222,7 @@ impl<D: Destination> Writer<D> {
         let id = topic.partition_id(0);
         drop(image);
         let appended = self.destination.append(id, leader, batch.into()).await;
-        let refused = |why: String| Obstacle::passing(format!("broker {leader} does not take the events: {why}"));
+        let refused = |why: Error| Obstacle::passing(format!("broker {leader} does not take the events: {why}"));
         appended.map_err(|why| Obstacle { next_step: self.if_refused, ..refused(why) })
     }
 

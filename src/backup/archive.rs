@@ -11,6 +11,7 @@ use crate::error::BackupError;
 use crate::format::{Backup, Chunk, Head, INDEX, Name, PACKS_FROM, seal, unseal};
 use crate::unused_objects::OLDER_SUBFOLDERS_MAX;
 use bytes::Bytes;
+use coreline_formats::{Error, failure};
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Version};
 use futures_util::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,12 +42,12 @@ fn key(name: Name) -> String {
     format!("{}/{name}", folder(name.subfolder()))
 }
 
-fn corrupt(key: &str, why: &str) -> String {
-    format!("{key} in the object store is corrupt: {why}")
+fn corrupt(key: &str, why: &str) -> Error {
+    failure!("{key} in the object store is corrupt: {why}")
 }
 
 /// Returns a chunk from the bytes of its object that begin at the position `from`, if it is intact.
-pub(crate) fn checked<'a>(chunk: &Chunk, bytes: &'a [u8], from: u64) -> Result<&'a [u8], String> {
+pub(crate) fn checked<'a>(chunk: &Chunk, bytes: &'a [u8], from: u64) -> Result<&'a [u8], Error> {
     let index = |position: u64| usize::try_from(position.checked_sub(from)?).ok();
     let found = index(chunk.span().start).zip(index(chunk.span().end)).and_then(|(start, end)| bytes.get(start..end));
     let is_whole = chunk.name.is_pack() || bytes.len() as u64 == chunk.bytes;
@@ -87,9 +88,9 @@ impl Archive {
     }
 
     /// Reads an object. Of a pack, it reads only the `span`, if there is one.
-    pub(crate) async fn get(&self, name: Name, span: Option<Range<u64>>) -> Result<Result<Bytes, String>, BackupError> {
+    pub(crate) async fn get(&self, name: Name, span: Option<Range<u64>>) -> Result<Result<Bytes, Error>, BackupError> {
         let found = self.0.get(&key(name), span.filter(|_| name.is_pack())).await?;
-        Ok(found.map(|(bytes, _)| bytes).ok_or_else(|| Self::missing(name)))
+        Ok(found.map(|(bytes, _)| bytes).ok_or_else(|| Self::missing(name).into()))
     }
 
     /// Reads an object that is to be [replaced](Self::replace).
@@ -106,7 +107,7 @@ impl Archive {
     ///
     /// # Errors
     /// See [`Archive`].
-    pub async fn backup(&self, index: Name) -> Result<Result<Backup, String>, BackupError> {
+    pub async fn backup(&self, index: Name) -> Result<Result<Backup, Error>, BackupError> {
         Ok(self
             .get(index, None)
             .await?
@@ -117,7 +118,7 @@ impl Archive {
     ///
     /// # Errors
     /// See [`Archive`].
-    pub async fn chunk(&self, chunk: &Chunk) -> Result<Result<Bytes, String>, BackupError> {
+    pub async fn chunk(&self, chunk: &Chunk) -> Result<Result<Bytes, Error>, BackupError> {
         let read = self.get(chunk.name, Some(chunk.span())).await?;
         Ok(read.and_then(|bytes| Ok(bytes.slice_ref(checked(chunk, &bytes, chunk.position)?))))
     }
@@ -166,7 +167,7 @@ impl Archive {
     ///
     /// # Errors
     /// See [`Archive`].
-    pub async fn copy_chunks(&self, to: &Self, chunks: &[Chunk]) -> Result<Result<(), String>, BackupError> {
+    pub async fn copy_chunks(&self, to: &Self, chunks: &[Chunk]) -> Result<Result<(), Error>, BackupError> {
         let Some(chunk) = chunks.first() else { return Ok(Ok(())) };
         if chunk.name.is_pack() {
             return self.copy_from_pack(to, chunk.name, chunks).await;

@@ -19,6 +19,7 @@ use crate::transaction_hold::HOLD_MAX;
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::protocol::topic_name::STATE_TOPIC;
+use coreline_formats::{Error, failure};
 use coreline_io::Runtime;
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
@@ -69,20 +70,20 @@ impl<'a> Participants<'a> {
     }
 
     /// Sends a call to all of them. Only a strict attempt gets an error.
-    pub(crate) async fn ask(&mut self, step: Step, timeout: Duration) -> Result<Report, String> {
+    pub(crate) async fn ask(&mut self, step: Step, timeout: Duration) -> Result<Report, Error> {
         let call = Call { attempt: self.attempt, step };
         let reports = join_all(self.brokers.iter().map(|broker| self.cluster.call(*broker, &call, timeout))).await;
         for (broker, report) in self.brokers.iter().zip(&reports) {
             self.failures.extend(report.general_failure().map(|why| (*broker, why.clone())));
         }
         match Report::merged(reports) {
-            Report { failure: Some(why), .. } if self.mode == Mode::Strict => Err(why),
+            Report { failure: Some(why), .. } if self.mode == Mode::Strict => Err(why.into()),
             report => Ok(report),
         }
     }
 
     /// Returns what is known before the offsets were read, with those offsets, and what is known after that.
-    async fn measure(&mut self) -> Result<(Report, Report), String> {
+    async fn measure(&mut self) -> Result<(Report, Report), Error> {
         self.ask(Step::Hold, HOLD_MAX).await?;
         let mut reports = vec![self.ask(Step::Drain, HOLD_MAX).await?];
         for phase in [Phase::Offsets, Phase::Records, Phase::Schemas] {
@@ -101,13 +102,13 @@ impl<'a> Participants<'a> {
     }
 }
 
-pub(crate) async fn take(rt: &Runtime, all: &mut Participants<'_>) -> Result<Cut, String> {
+pub(crate) async fn take(rt: &Runtime, all: &mut Participants<'_>) -> Result<Cut, Error> {
     let (cluster, is_strict) = (all.cluster, all.mode == Mode::Strict);
     // No commit should wait for an attempt that is certain to fail.
     let image = cluster.image();
     for topic in image.topics().filter(|_| is_strict) {
         if let Some(index) = topic.partitions.iter().position(|partition| image.leader_of(partition).is_none()) {
-            return Err(format!("{}-{index}: {NO_LEADER}", topic.name));
+            return Err(failure!("{}-{index}: {NO_LEADER}", topic.name));
         }
     }
     all.ask(Step::Begin, BEGIN_WITHIN).await?;
@@ -121,12 +122,12 @@ pub(crate) async fn take(rt: &Runtime, all: &mut Participants<'_>) -> Result<Cut
     let deadline = rt.now().plus(HOLD_MAX);
     while cluster.image().index < before.metadata_index.max(after.metadata_index) {
         if rt.now() >= deadline {
-            return Err("this broker lags behind the cluster metadata".to_owned());
+            return Err("this broker lags behind the cluster metadata".into());
         }
         rt.sleep(METADATA_POLL).await;
     }
     let image = cluster.image();
-    let split = check_quiet(&image, before.coordinators, after.coordinators).err();
+    let split = check_quiet(&image, before.coordinators, after.coordinators).err().map(Error::into_message);
     // The offsets of an earlier leader may be outdated.
     let is_current =
         |(id, ends): &(PartitionId, Ends)| image.partition(*id).is_some_and(|p| p.leader_epoch == ends.epoch);
@@ -135,23 +136,23 @@ pub(crate) async fn take(rt: &Runtime, all: &mut Participants<'_>) -> Result<Cut
     let gaps: Gaps = partitions(&image).filter(|id| !ends.contains_key(id)).map(gap).collect();
     let first_gap = gaps.first_key_value().map(|(id, why)| format!("{}: {why}", image.partition_name(*id)));
     match first_gap.or(split.clone()) {
-        Some(why) if is_strict => Err(why),
+        Some(why) if is_strict => Err(why.into()),
         _ => Ok(Cut { time_ms, image, ends, gaps, split }),
     }
 }
 
 /// Checks that no commit was under way between two descriptions of the coordinators.
-fn check_quiet(image: &ClusterImage, mut before: Vec<Quiet>, mut after: Vec<Quiet>) -> Result<(), String> {
+fn check_quiet(image: &ClusterImage, mut before: Vec<Quiet>, mut after: Vec<Quiet>) -> Result<(), Error> {
     before.sort_unstable();
     after.sort_unstable();
     if before != after {
-        return Err("a transaction was committed, or its coordinator moved, while the offsets were read".to_owned());
+        return Err("a transaction was committed, or its coordinator moved, while the offsets were read".into());
     }
     let Some(topic) = image.topic(STATE_TOPIC) else { return Ok(()) };
     for (index, partition) in topic.partitions.iter().enumerate() {
         let current = (topic.partition_id(index), partition.leader_epoch);
         if before.binary_search_by_key(&current, |quiet| (quiet.id, quiet.epoch)).is_err() {
-            return Err(format!(
+            return Err(failure!(
                 "the coordinator of {STATE_TOPIC}-{index} is offline, has moved, or cannot finish a commit"
             ));
         }

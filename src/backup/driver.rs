@@ -18,6 +18,7 @@ use crate::messages::{Call, Report};
 use crate::tiered_holds::Scans;
 use crate::unused_objects::Findings;
 use coreline_cluster::controller::ClusterImage;
+use coreline_formats::Error;
 use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_io::Runtime;
 use coreline_io::objects::{ObjectError, Version};
@@ -47,7 +48,7 @@ pub trait Cluster {
     /// Returns the effective [defaults](crate::defaults) of this broker.
     fn defaults(&self, image: &ClusterImage) -> BTreeMap<String, String>;
     /// Checks that the object store belongs to this cluster.
-    fn check_store(&self) -> LocalBoxFuture<'_, Result<(), String>>;
+    fn check_store(&self) -> LocalBoxFuture<'_, Result<(), Error>>;
     /// Returns true if an incarnation that has lost the object store wrote the backup with this metadata index.
     fn supersedes(&self, _metadata_index: u64) -> bool {
         false

@@ -1,5 +1,6 @@
 //! Why a backup cannot be taken or read.
 
+use coreline_formats::Error;
 use coreline_io::objects::ObjectError;
 
 /// Why a backup cannot be taken or read.
@@ -19,8 +20,14 @@ impl From<String> for BackupError {
     }
 }
 
-impl From<BackupError> for String {
+impl From<Error> for BackupError {
+    fn from(error: Error) -> Self {
+        Self::Other(error.into_message())
+    }
+}
+
+impl From<BackupError> for Error {
     fn from(error: BackupError) -> Self {
-        error.to_string()
+        error.to_string().into()
     }
 }

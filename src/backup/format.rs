@@ -14,6 +14,7 @@ use coreline_cluster::controller::records::decode_records;
 use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};
 use coreline_formats::protocol::topic_name::STATE_TOPIC;
 use coreline_formats::sealed::{self, Malformed};
+use coreline_formats::{Error, failure};
 use serde::de::{self, DeserializeOwned, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::{BTreeMap, BTreeSet};
@@ -290,13 +291,13 @@ impl Backup {
     ///
     /// # Errors
     /// A later release has written them, or they do not match the chains.
-    pub fn image(&self) -> Result<ClusterImage, String> {
+    pub fn image(&self) -> Result<ClusterImage, Error> {
         let records = decode_records(Bytes::copy_from_slice(&self.metadata));
         let records = records.map_err(|error| format!("the metadata of the backup cannot be read: {error}"))?;
         let image = ClusterImage::from_snapshot(self.positions.metadata_index, records);
         let missing = partitions(&image).find(|id| !self.chains.contains_key(id));
         match missing {
-            Some(id) => Err(format!("the backup lacks {}", image.partition_name(id))),
+            Some(id) => Err(failure!("the backup lacks {}", image.partition_name(id))),
             None => Ok(image),
         }
     }

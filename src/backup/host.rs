@@ -4,6 +4,7 @@ use crate::messages::{Ends, Quiet};
 use bytes::Bytes;
 use coreline_cluster::backup_holds::Holds;
 use coreline_cluster::controller::ClusterImage;
+use coreline_formats::Error;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use futures_util::future::LocalBoxFuture;
@@ -28,27 +29,27 @@ pub trait Local {
     /// Returns the newest metadata.
     fn image(&self) -> Arc<ClusterImage>;
     /// Checks that this broker sees the object store of the cluster.
-    fn check_store(&self) -> LocalBoxFuture<'_, Result<(), String>>;
+    fn check_store(&self) -> LocalBoxFuture<'_, Result<(), Error>>;
     /// Returns the partitions that this shard leads according to `image`.
     fn led(&self, image: &ClusterImage) -> Vec<(PartitionId, LeaderEpoch)>;
     /// Describes the transaction coordinators. Returns `None` while a commit is under way, or one of them is being loaded.
-    fn coordinators(&self) -> LocalBoxFuture<'_, Result<Option<Vec<Quiet>>, String>>;
+    fn coordinators(&self) -> LocalBoxFuture<'_, Result<Option<Vec<Quiet>>, Error>>;
     /// Returns the offsets of a log. Fails unless they cover all that any consumer has seen.
-    fn ends(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<Ends, String>>;
+    fn ends(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<Ends, Error>>;
     /// Returns a token during whose life no compaction of the log begins; the same one while it lives. `None` if the log is not
     /// compacted.
     fn pause_compaction(&self, id: PartitionId) -> Option<Rc<()>>;
     /// Describes the local part of a log.
-    fn facts(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<LogFacts, String>>;
+    fn facts(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<LogFacts, Error>>;
     /// Reads some batches below the high watermark, from `offset` on.
-    fn read(&self, id: PartitionId, epoch: LeaderEpoch, offset: i64) -> LocalBoxFuture<'_, Result<Bytes, String>>;
+    fn read(&self, id: PartitionId, epoch: LeaderEpoch, offset: i64) -> LocalBoxFuture<'_, Result<Bytes, Error>>;
     /// Returns the offset before which compaction may have removed tombstones or markers. It covers all finished reads.
-    fn removed_end(&self, _id: PartitionId) -> LocalBoxFuture<'_, Result<i64, String>> {
+    fn removed_end(&self, _id: PartitionId) -> LocalBoxFuture<'_, Result<i64, Error>> {
         Box::pin(async { Ok(i64::MAX) })
     }
     /// Describes what tiered storage has, after it has uploaded some of the records before `offset`. Backups pass 0, and must
     /// then not wait for any upload that is due.
-    fn upload_tiered(&self, id: PartitionId, offset: i64) -> LocalBoxFuture<'_, Result<LogFacts, String>>;
+    fn upload_tiered(&self, id: PartitionId, offset: i64) -> LocalBoxFuture<'_, Result<LogFacts, Error>>;
     /// Tells tiered storage which deleted records it must hold.
     fn hold_tiered(&self, holds: Holds);
     /// Waits until the quota for uploads allows for these bytes.

@@ -23,6 +23,7 @@ use crate::packs::Uploads;
 use crate::shard_steps::Worker;
 use bytes::Bytes;
 use coreline_config::tiering::UPLOADS_MAX;
+use coreline_formats::Error;
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::batch;
 use coreline_io::Monotonic;
@@ -91,7 +92,7 @@ impl Worker {
         task: &Task,
         chain: &mut Chain,
         deadline: Monotonic,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, Error> {
         let (Task { id, cut, .. }, attempt) = (task, uploads.rules.attempt);
         if self.rt.now() >= deadline {
             return Ok(false);
@@ -141,7 +142,7 @@ impl Worker {
     }
 
     /// Lets a chain begin at `start`. It is empty then, unless it can be continued.
-    async fn adapt(&self, attempt: u64, task: &Task, chain: &mut Chain, mut start: i64) -> Result<(), String> {
+    async fn adapt(&self, attempt: u64, task: &Task, chain: &mut Chain, mut start: i64) -> Result<(), Error> {
         if chain.begun_in == attempt {
             // An earlier turn may have found that records were deleted.
             start = start.max(chain.start).min(task.cut.end);
@@ -158,16 +159,16 @@ impl Worker {
     }
 
     /// Checks that no compaction of a log has begun since the cut. Returns true if the log is compacted.
-    pub(crate) fn check_paused(&self, attempt: u64, task: &Task) -> Result<bool, String> {
+    pub(crate) fn check_paused(&self, attempt: u64, task: &Task) -> Result<bool, Error> {
         self.check_session(attempt)?;
         let now = self.local.pause_compaction(task.id);
         let address = |token: &Option<Rc<()>>| token.as_ref().map(Rc::as_ptr);
         let is_same = self.session.borrow().measured.get(&task.id).map(address) == Some(address(&now));
-        if is_same { Ok(now.is_some()) } else { Err("it has moved, or its cleanup.policy has changed".to_owned()) }
+        if is_same { Ok(now.is_some()) } else { Err("it has moved, or its cleanup.policy has changed".into()) }
     }
 
     /// Uploads one chunk, or lets the chain begin again.
-    async fn extend(&self, uploads: &Uploads, task: &Task, chain: &mut Chain) -> Result<(), String> {
+    async fn extend(&self, uploads: &Uploads, task: &Task, chain: &mut Chain) -> Result<(), Error> {
         let attempt = uploads.rules.attempt;
         let read = self.read_batches(task, chain.end..task.cut.end, self.chunk_bytes).await?;
         if chain.begun_in != attempt && !self.may_follow(uploads, task, &read).await? {
@@ -183,7 +184,7 @@ impl Worker {
     }
 
     /// Returns true if these batches may follow those that an earlier attempt has read.
-    pub(crate) async fn may_follow(&self, uploads: &Uploads, task: &Task, read: &Batches) -> Result<bool, String> {
+    pub(crate) async fn may_follow(&self, uploads: &Uploads, task: &Task, read: &Batches) -> Result<bool, Error> {
         if read.is_whole {
             return Ok(true);
         }
@@ -197,7 +198,7 @@ impl Worker {
         task: &Task,
         offsets: Range<i64>,
         bytes_max: u64,
-    ) -> Result<Batches, String> {
+    ) -> Result<Batches, Error> {
         let mut chunk = Chunk { base: offsets.start, end: offsets.start, ..Chunk::default() };
         let (mut parts, mut last_epoch, mut is_whole, mut overlaps) = (Vec::new(), None, true, false);
         while chunk.end < offsets.end && chunk.bytes < bytes_max {

@@ -7,6 +7,7 @@ use crate::messages::Task;
 use crate::packs::Uploads;
 use crate::shard_steps::Worker;
 use bytes::Bytes;
+use coreline_formats::Error;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 const DOWNLOADS_AT_ONCE: usize = 4;
@@ -19,7 +20,7 @@ impl Worker {
         task: &Task,
         chain: &mut Chain,
         Merge { chunks, pack }: Merge,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, Error> {
         let old = &chain.chunks[chunks.clone()];
         let offsets = old[0].base.max(chain.start)..old[old.len() - 1].end;
         let local = match self.read_batches(task, offsets.clone(), u64::MAX).await {
@@ -45,9 +46,9 @@ impl Worker {
     }
 
     /// Returns neighbouring chunks as one. The inner error is a missing or corrupt one.
-    async fn download(&self, old: &[Chunk]) -> Result<Result<(Chunk, Vec<Bytes>), String>, String> {
+    async fn download(&self, old: &[Chunk]) -> Result<Result<(Chunk, Vec<Bytes>), Error>, Error> {
         let reads = stream::iter(old).map(|chunk| self.archive.chunk(chunk)).buffered(DOWNLOADS_AT_ONCE);
-        let parts: Result<Vec<Bytes>, String> = reads.try_collect::<Vec<_>>().await?.into_iter().collect();
+        let parts: Result<Vec<Bytes>, Error> = reads.try_collect::<Vec<_>>().await?.into_iter().collect();
         Ok(parts.map(|parts| {
             let checksum = parts.iter().fold(0, |sum, part| crc32c::crc32c_append(sum, part));
             let (base, end) = (old[0].base, old[old.len() - 1].end);

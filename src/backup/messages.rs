@@ -6,6 +6,7 @@ use coreline_cluster::backup_holds::Holds;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_formats::log::schema_ids;
 use coreline_formats::protocol::topic_name::{OFFSETS_TOPIC, STATE_TOPIC};
+use coreline_formats::{Error, failure};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -20,8 +21,8 @@ pub fn encode(message: &impl Serialize) -> Bytes {
 ///
 /// # Errors
 /// The bytes are something else.
-pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    unseal(MESSAGE, bytes).map_err(|why| format!("a message about backups cannot be read: {why}"))
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+    unseal(MESSAGE, bytes).map_err(|why| failure!("a message about backups cannot be read: {why}"))
 }
 
 /// The order in which end offsets are read. Whatever a record refers to is read after it, and so is below the cut, too.
@@ -132,9 +133,9 @@ impl Report {
     }
 
     /// Notes that the step has failed for one partition.
-    pub(crate) fn add_gap(&mut self, id: PartitionId, name: &str, why: String) {
+    pub(crate) fn add_gap(&mut self, id: PartitionId, name: &str, why: Error) {
         self.failure.get_or_insert_with(|| format!("{name}: {why}"));
-        self.gaps.insert(id, why);
+        self.gaps.insert(id, why.into_message());
     }
 
     /// Returns the failure unless it is that of single partitions.

@@ -14,6 +14,7 @@ use crate::format::{Chain, Chunk, Name, PackKind};
 use crate::merge_rules::Rules;
 use crate::shard_steps::Worker;
 use bytes::Bytes;
+use coreline_formats::Error;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
@@ -29,7 +30,7 @@ pub(crate) struct Uploads {
     pub(crate) rules: Rules,
     open: RefCell<BTreeMap<PackKind, Open>>,
     /// The packs that could not be written, each with the reason.
-    failed: RefCell<BTreeMap<Name, String>>,
+    failed: RefCell<BTreeMap<Name, Error>>,
 }
 
 impl Uploads {
@@ -38,7 +39,7 @@ impl Uploads {
     }
 
     /// Returns why a pack that a chain names was not written.
-    pub(crate) fn failure_of(&self, chain: &Chain) -> Option<String> {
+    pub(crate) fn failure_of(&self, chain: &Chain) -> Option<Error> {
         let failed = self.failed.borrow();
         chain.chunks.iter().find_map(|chunk| failed.get(&chunk.name).cloned())
     }
@@ -51,7 +52,7 @@ impl Worker {
         uploads: &Uploads,
         (chunk, parts): (Chunk, Vec<Bytes>),
         pack: Option<PackKind>,
-    ) -> Result<Chunk, String> {
+    ) -> Result<Chunk, Error> {
         let attempt = uploads.rules.attempt;
         let Some(kind) = pack.filter(|_| uploads.rules.fits_pack(chunk.bytes)) else {
             let name = Name::of_chunk(attempt, self.rt.next_u64());
@@ -112,7 +113,7 @@ impl Archive {
         to: &Self,
         name: Name,
         chunks: &[Chunk],
-    ) -> Result<Result<(), String>, BackupError> {
+    ) -> Result<Result<(), Error>, BackupError> {
         let check = |pack: Bytes| chunks.iter().try_for_each(|chunk| checked(chunk, &pack, 0).map(drop)).map(|()| pack);
         let pack = match self.get(name, None).await?.and_then(check) {
             Ok(pack) => pack,

@@ -7,6 +7,7 @@ use crate::archive::{Archive, checked};
 use crate::error::BackupError;
 use crate::format::{Backup, Chunk, Name};
 use bytes::Bytes;
+use coreline_formats::Error;
 use futures_util::future::{Either, ready};
 use futures_util::{Stream, StreamExt, TryStreamExt, poll, stream};
 use std::ops::Range;
@@ -24,7 +25,7 @@ const CHUNK_BYTES_MIN: u64 = 4 << 10;
 const GAP_BYTES_MAX: u64 = 256 << 10;
 
 /// The batches of a chunk, or why it is missing or corrupt.
-type Read = Result<Bytes, String>;
+type Read = Result<Bytes, Error>;
 
 /// Returns the requests of a window: each a span of an object, with the numbers of its chunks.
 fn requests(window: &[Chunk]) -> Vec<(Range<u64>, Vec<usize>)> {
@@ -71,7 +72,7 @@ impl Archive {
     pub fn backups<'a>(
         &'a self,
         indexes: impl IntoIterator<Item = Name> + 'a,
-    ) -> impl Stream<Item = Result<(Name, Result<Backup, String>), BackupError>> + 'a {
+    ) -> impl Stream<Item = Result<(Name, Result<Backup, Error>), BackupError>> + 'a {
         stream::iter(indexes).map(async |index| Ok((index, self.backup(index).await?))).buffered(INDEXES_AT_ONCE)
     }
 
@@ -80,7 +81,7 @@ impl Archive {
     /// # Errors
     /// A request has failed.
     pub async fn problems_of(&self, chunks: &[Chunk]) -> Result<Vec<Option<String>>, BackupError> {
-        self.chunks(chunks).map_ok(Result::err).try_collect().await
+        self.chunks(chunks).map_ok(|read| read.err().map(Error::into_message)).try_collect().await
     }
 
     async fn window(&self, window: &[Chunk]) -> Result<Vec<Read>, BackupError> {

@@ -21,6 +21,7 @@ use coreline_formats::log::producer_state::ProducerStates;
 use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_formats::log::synthetic_batches::{SPAN_MAX, end_markers, fillers};
 use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
+use coreline_formats::{Error, failure};
 
 const SEGMENT_BYTES: usize = 128 << 20;
 /// The key types of `__consumer_offsets` for a classic group, for members of consumer, share and Streams groups, and for offsets.
@@ -93,7 +94,7 @@ impl Rebuild {
     ///
     /// # Errors
     /// It has an invalid batch.
-    pub fn add(&mut self, chunk: &[u8]) -> Result<Files, String> {
+    pub fn add(&mut self, chunk: &[u8]) -> Result<Files, Error> {
         for found in batch::batches(chunk) {
             let (header, range) = found.map_err(|error| error.to_string())?;
             let (base, bytes) = (header.base_offset.0, &chunk[range]);
@@ -103,7 +104,7 @@ impl Rebuild {
                 continue;
             }
             if next.is_none() || self.segment.is_some() && base < self.end {
-                return Err(format!("a batch begins at offset {base}, expected {}..{}", self.end, self.cut));
+                return Err(failure!("a batch begins at offset {base}, expected {}..{}", self.end, self.cut));
             }
             if !self.has_groups || header.is_control() {
                 self.write(&header, bytes);
@@ -115,7 +116,7 @@ impl Rebuild {
     }
 
     /// Returns what is left of a batch of `__consumer_offsets`.
-    fn without_members(&self, header: &RecordBatchHeader, bytes: &[u8]) -> Result<Option<Vec<u8>>, String> {
+    fn without_members(&self, header: &RecordBatchHeader, bytes: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         let (mut kept, mut count) = (BatchBuilder::default(), 0);
         if header.is_transactional() {
             let producer = (header.producer_id, header.producer_epoch);
@@ -143,7 +144,7 @@ impl Rebuild {
         });
         read.map_err(|error| format!("the batch at offset {}: {error}", header.base_offset))?;
         if count > i64::from(header.last_offset_delta) + 1 {
-            return Err(format!("the batch at offset {} has more records than offsets", header.base_offset));
+            return Err(failure!("the batch at offset {} has more records than offsets", header.base_offset));
         }
         Ok((count > 0).then(|| kept.build(header.base_offset, header.partition_leader_epoch)))
     }

@@ -12,6 +12,7 @@ use coreline_cluster::controller::replica_placement::{Candidate, place_replicas}
 use coreline_cluster::controller::required_levels::REQUIRED;
 use coreline_cluster::controller::voters::{Voter, first_voter_id, voter_id};
 use coreline_cluster::controller::{ClusterImage, ConfigResource, MetadataRecord, PartitionImage, topic_cores};
+use coreline_formats::Error;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, TopicId};
 use coreline_formats::log::partition_metadata::encode_id;
 use serde::{Deserialize, Serialize};
@@ -162,7 +163,7 @@ impl Plan {
     ///
     /// # Errors
     /// There is no broker.
-    pub fn image(&self, old: &ClusterImage) -> Result<ClusterImage, String> {
+    pub fn image(&self, old: &ClusterImage) -> Result<ClusterImage, Error> {
         use MetadataRecord as M;
         let (mut records, mut placed) = (Vec::new(), 0);
         for record in old.to_records() {
@@ -213,7 +214,7 @@ impl Plan {
         (topic, cores_max): (&str, Option<usize>),
         partitions: &[PartitionImage],
         placed: &mut usize,
-    ) -> Result<Vec<PartitionImage>, String> {
+    ) -> Result<Vec<PartitionImage>, Error> {
         let brokers = self.nodes.brokers.iter();
         let brokers: Vec<_> =
             brokers.map(|(id, rack)| Candidate { id: *id, rack: rack.as_deref(), fenced: false }).collect();

@@ -9,6 +9,7 @@ use crate::transaction_hold::HOLD_MAX;
 use coreline_cluster::controller::ClusterImage;
 use coreline_config::tiering::OBJECT_BYTES;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
+use coreline_formats::{Error, failure};
 use coreline_io::sync::Notify;
 use coreline_io::{Monotonic, Runtime};
 use std::cell::{Cell, RefCell};
@@ -68,7 +69,7 @@ impl Worker {
     ///
     /// # Errors
     /// Why the broker must not upload.
-    pub async fn check_store_for(&self, call: &Call) -> Result<(), String> {
+    pub async fn check_store_for(&self, call: &Call) -> Result<(), Error> {
         if matches!(call.step, Step::Pack(..)) { self.local.check_store().await } else { Ok(()) }
     }
 
@@ -79,16 +80,16 @@ impl Worker {
     /// Handles a call.
     pub async fn serve(&self, call: &Call) -> Report {
         let mut report = Report::default();
-        report.failure = self.step(call, &mut report).await.err().or(report.failure.take());
+        report.failure = self.step(call, &mut report).await.err().map(Error::into_message).or(report.failure.take());
         Report { metadata_index: self.local.image().index, ..report }
     }
 
-    pub(crate) fn check_session(&self, attempt: u64) -> Result<(), String> {
+    pub(crate) fn check_session(&self, attempt: u64) -> Result<(), Error> {
         let is_current = self.session.borrow().attempt == attempt;
-        if is_current { Ok(()) } else { Err("a broker has restarted, or another one has begun a backup".to_owned()) }
+        if is_current { Ok(()) } else { Err("a broker has restarted, or another one has begun a backup".into()) }
     }
 
-    async fn step(&self, Call { attempt, step }: &Call, report: &mut Report) -> Result<(), String> {
+    async fn step(&self, Call { attempt, step }: &Call, report: &mut Report) -> Result<(), Error> {
         if *step == Step::Begin {
             self.session.replace(Session { attempt: *attempt, ..Session::default() });
             self.release();
@@ -110,8 +111,8 @@ impl Worker {
             Step::Measure(phase) => self.measure(*attempt, *phase, report).await?,
             Step::Confirm => report.coordinators = self.local.coordinators().await?.unwrap_or_default(),
             Step::Release => self.release(),
-            Step::Copy(_) => return Err("the feature levels were raised during this attempt".to_owned()),
-            Step::Pack(_, _) if *attempt < PACKS_FROM => return Err(format!("attempt {attempt} cannot have packs")),
+            Step::Copy(_) => return Err("the feature levels were raised during this attempt".into()),
+            Step::Pack(_, _) if *attempt < PACKS_FROM => return Err(failure!("attempt {attempt} cannot have packs")),
             Step::Pack(tasks, attempts) => self.copy_all(self.rules(*attempt, *attempts), tasks, report).await,
             Step::End => {
                 self.session.take();
@@ -133,7 +134,7 @@ impl Worker {
         self.local.ends(id, epoch).await.map_err(|why| report.add_gap(id, &image.partition_name(id), why)).ok()
     }
 
-    async fn measure(&self, attempt: u64, phase: Phase, report: &mut Report) -> Result<(), String> {
+    async fn measure(&self, attempt: u64, phase: Phase, report: &mut Report) -> Result<(), Error> {
         let image = self.local.image();
         for (id, epoch) in self.local.led(&image) {
             if image.topic_by_id(id.topic).and_then(|topic| Phase::of(&topic.name)) == Some(phase) {

@@ -2,6 +2,7 @@
 
 use crate::messages::Quiet;
 use crate::shard_steps::Worker;
+use coreline_formats::Error;
 use futures_util::future::select;
 use std::pin::pin;
 use std::time::Duration;
@@ -23,14 +24,14 @@ impl Worker {
         self.released.notify_all();
     }
 
-    pub(crate) async fn drain(&self) -> Result<Vec<Quiet>, String> {
+    pub(crate) async fn drain(&self) -> Result<Vec<Quiet>, Error> {
         let deadline = self.rt.now().plus(HOLD_MAX / 2);
         loop {
             if let Some(coordinators) = self.local.coordinators().await? {
                 return Ok(coordinators);
             }
             if self.rt.now() >= deadline {
-                return Err("a transaction is slow to commit, or its coordinator is being loaded".to_owned());
+                return Err("a transaction is slow to commit, or its coordinator is being loaded".into());
             }
             self.rt.sleep(DRAIN_POLL).await;
         }

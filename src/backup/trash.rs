@@ -4,6 +4,7 @@ use bytes::Bytes;
 use coreline_cluster::controller::records::{decode_records, encode_records};
 use coreline_cluster::controller::trash::Naming;
 use coreline_cluster::controller::{ClusterImage, MetadataRecord, TopicImage};
+use coreline_formats::Error;
 
 /// Returns the record that puts a topic into the trash for `extra_ms` longer than it is there now.
 fn record_of(topic: &TopicImage, extra_ms: i64) -> MetadataRecord {
@@ -26,7 +27,7 @@ pub(crate) fn note<'a>(topics: impl Iterator<Item = &'a TopicImage>) -> Vec<u8> 
 ///
 /// # Errors
 /// A later release has written the note.
-pub fn restore(image: &mut ClusterImage, noted: &[u8], age_ms: i64) -> Result<(), String> {
+pub fn restore(image: &mut ClusterImage, noted: &[u8], age_ms: i64) -> Result<(), Error> {
     if !noted.is_empty() {
         let records = decode_records(Bytes::copy_from_slice(noted));
         for record in records.map_err(|error| format!("the deletions after the backup cannot be read: {error}"))? {

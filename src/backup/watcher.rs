@@ -7,6 +7,7 @@ use crate::archive::Archive;
 use crate::driver::Cluster;
 use crate::format::Head;
 use coreline_cluster::singleton_tasks::runner;
+use coreline_formats::Error;
 use coreline_io::Runtime;
 use coreline_jobs::{Job, PATIENCE};
 use std::cell::Cell;
@@ -76,7 +77,7 @@ impl Watcher {
         }
     }
 
-    async fn head(&self) -> Result<Head, String> {
+    async fn head(&self) -> Result<Head, Error> {
         // The backups of a restored cluster that has taken the store over are not those of this one.
         self.cluster.check_store().await?;
         Ok(self.archive.head().await?.map(|(head, _)| head).unwrap_or_default())

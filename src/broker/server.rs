@@ -102,7 +102,7 @@ async fn open_metadata(ctx: &ShardContext<BrokerMesh>, node: &Node) -> Result<(R
     cluster_defaults::recall(rt, config).await?;
     for security in [&node.security, &node.controller_security] {
         let loaded = security.load(&node.helpers).await;
-        loaded.map_err(|message| ServerError::new(ExitReason::Configuration, message))?;
+        loaded.map_err(ServerError::configuration)?;
     }
     node.metrics_address.clone()?;
     let helpers = ControllerHelpers {
@@ -117,7 +117,7 @@ async fn open_metadata(ctx: &ShardContext<BrokerMesh>, node: &Node) -> Result<(R
     if config.to_controllers.tls.is_some() || config.to_brokers.tls.is_some() {
         let (settings, now_ms) = (Arc::clone(config), rt.wall_ms());
         let checked = node.helpers.run(move || check_node_certificates(&settings, now_ms)).await;
-        checked.unwrap_or(Ok(())).map_err(|message| ServerError::new(ExitReason::Configuration, message))?;
+        checked.unwrap_or(Ok(())).map_err(ServerError::configuration)?;
     }
     let (security, meters) = (Arc::clone(&node.controller_security), Rc::clone(&observed.controller_listener));
     let metrics_page = serve_nodes(rt, &controller, security, meters, node.recorder(rt)).await?;
@@ -204,7 +204,7 @@ async fn run_first(ctx: ShardContext<BrokerMesh>, node: Node, router: &Rc<MeshRo
         }),
     );
     let usable = unless_stopped(&ctx, Box::pin(crate::features::tiering::check_at_startup(&shard))).await;
-    usable.transpose().map_err(|message| ServerError::new(ExitReason::Configuration, message))?;
+    usable.transpose().map_err(ServerError::configuration)?;
     let listeners = open_listeners(rt, config, &ports, (ctx.shard, shard.cores.as_ref())).await?;
     drop(rt.spawn(TaskGroup::Cluster, "heartbeats", Rc::clone(controller.broker()).send_heartbeats()));
     let watched = Rc::clone(&shard);

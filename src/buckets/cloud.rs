@@ -9,6 +9,7 @@ use coreline_config::keys::{
     self, REMOTE_STORAGE_ACCESS_KEY_ID, REMOTE_STORAGE_ENDPOINT, REMOTE_STORAGE_INSTANCE_CREDENTIALS,
     REMOTE_STORAGE_SECRET_ACCESS_KEY,
 };
+use coreline_formats::failure;
 use coreline_io::give_way;
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, Version};
 use object_store::aws::{AmazonS3Builder, Checksum};
@@ -37,7 +38,12 @@ pub(crate) struct Cloud {
 
 /// Builds the client. Without credentials, `object_store` would ask the instance-metadata service, so that is refused here
 /// unless the settings allow it.
-fn client(config: &BrokerConfig, scheme: &str, bucket: &str, checksum: Option<Checksum>) -> Result<Client, String> {
+fn client(
+    config: &BrokerConfig,
+    scheme: &str,
+    bucket: &str,
+    checksum: Option<Checksum>,
+) -> Result<Client, coreline_formats::Error> {
     let setting = |key| crate::setting(config, key);
     let is_ambient = config.get(REMOTE_STORAGE_INSTANCE_CREDENTIALS);
     let (endpoint, keys) = (
@@ -53,14 +59,14 @@ fn client(config: &BrokerConfig, scheme: &str, bucket: &str, checksum: Option<Ch
         _ => (keys.is_some(), format!("{REMOTE_STORAGE_ACCESS_KEY_ID} and {REMOTE_STORAGE_SECRET_ACCESS_KEY}")),
     };
     if !has_credentials && !is_ambient {
-        return Err(format!(
+        return Err(failure!(
             "no credentials: set {needed}, or {REMOTE_STORAGE_INSTANCE_CREDENTIALS}=true to use those of the machine"
         ));
     }
     let is_url =
         |text: &str| text.parse::<hyper::Uri>().is_ok_and(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
     if let Some(other) = endpoint.filter(|endpoint| !is_url(endpoint)) {
-        return Err(format!("{REMOTE_STORAGE_ENDPOINT} must be an http:// or https:// address, but is {other}"));
+        return Err(failure!("{REMOTE_STORAGE_ENDPOINT} must be an http:// or https:// address, but is {other}"));
     }
     let is_plain = endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"));
     let connector =
@@ -94,7 +100,7 @@ fn client(config: &BrokerConfig, scheme: &str, bucket: &str, checksum: Option<Ch
             az.with_retry(retry).with_http_connector(connector).build().map(|store| Arc::new(store) as Client)
         }
     };
-    built.map_err(|error| error.to_string())
+    built.map_err(|error| failure!("{error}"))
 }
 
 fn classify(error: Error) -> ObjectError {
@@ -116,10 +122,10 @@ fn classify(error: Error) -> ObjectError {
 
 impl Cloud {
     /// `location` is the bucket, optionally followed by `/` and a prefix.
-    pub(crate) fn open(config: &BrokerConfig, scheme: &str, location: &str) -> Result<Self, String> {
+    pub(crate) fn open(config: &BrokerConfig, scheme: &str, location: &str) -> Result<Self, coreline_formats::Error> {
         let (bucket, prefix) = location.split_once('/').unwrap_or((location, ""));
         if bucket.is_empty() || !bucket.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)) {
-            return Err(format!(
+            return Err(failure!(
                 "expected a bucket name of letters, digits, dots, hyphens and underscores after {scheme}://"
             ));
         }

@@ -2,6 +2,7 @@
 //! support locks.
 
 use bytes::Bytes;
+use coreline_formats::{Error, failure};
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Response, Version};
 use coreline_io::{Blocking, take_turns};
 use std::fs::{self, File, TryLockError};
@@ -27,9 +28,9 @@ pub(crate) struct Directory {
 
 impl Directory {
     /// The directory is not created: if a file system is not mounted, records must not end up below its mount point.
-    pub(crate) fn open(root: &Path) -> Result<Self, String> {
+    pub(crate) fn open(root: &Path) -> Result<Self, Error> {
         if !root.is_dir() {
-            return Err(format!("{} is not a directory: create it, or mount its file system", root.display()));
+            return Err(failure!("{} is not a directory: create it, or mount its file system", root.display()));
         }
         let threads = Blocking::named("tiering", THREADS).map_err(|error| format!("cannot start threads: {error}"))?;
         Ok(Self { root: root.into(), threads })

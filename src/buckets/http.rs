@@ -2,6 +2,7 @@
 
 use crate::permanent_errors::Rejection;
 use coreline_config::keys::REMOTE_STORAGE_PROXY_URL;
+use coreline_formats::Error;
 use coreline_http_client::{Client, Limits, Proxy, Via, is_plain};
 use coreline_security::tls_config::SYSTEM_AUTHORITIES;
 use http_body_util::BodyExt;
@@ -35,7 +36,7 @@ pub(crate) struct Connector {
 
 impl Connector {
     /// Trusts the CAs in `ca_file`, or those of the system. An endpoint with plain HTTP needs none.
-    pub(crate) fn new(ca_file: Option<&str>, endpoint: Option<&str>, proxy: Option<&str>) -> Result<Self, String> {
+    pub(crate) fn new(ca_file: Option<&str>, endpoint: Option<&str>, proxy: Option<&str>) -> Result<Self, Error> {
         // The error does not repeat the URL, because that may contain a password.
         let invalid =
             || format!("{REMOTE_STORAGE_PROXY_URL}: expected http://host:port or http://user:password@host:port");
@@ -49,9 +50,7 @@ impl Connector {
             roots.add_parsable_certificates(certificates.flatten());
         }
         if roots.is_empty() && !endpoint.as_ref().is_some_and(is_plain) {
-            return Err(
-                "found no CA certificates: install the system's, or set coreline.remote.storage.ca.file".to_owned()
-            );
+            return Err("found no CA certificates: install the system's, or set coreline.remote.storage.ca.file".into());
         }
         #[expect(deprecated, reason = "the alternative is a second cryptography library, in C")]
         let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));

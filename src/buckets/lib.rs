@@ -21,6 +21,7 @@ mod turns;
 use coreline_config::keys::{self, REMOTE_STORAGE_SSE_KMS_KEY_ID};
 use coreline_config::tiering::URL;
 use coreline_config::{BrokerConfig, Key};
+use coreline_formats::{Error, failure};
 use coreline_io::objects::SharedObjectStore;
 use std::path::Path;
 use std::sync::Arc;
@@ -34,29 +35,27 @@ fn setting<T>(config: &BrokerConfig, key: Key<T>) -> Option<&str> {
 ///
 /// # Errors
 /// What is wrong with the settings.
-pub fn open(config: &BrokerConfig) -> Result<Option<SharedObjectStore>, String> {
+pub fn open(config: &BrokerConfig) -> Result<Option<SharedObjectStore>, Error> {
     config.check_tiering_switch()?;
     if !config.has_object_store() {
         return Ok(None);
     }
     let url = config.get(keys::REMOTE_STORAGE_URL).unwrap_or_default();
     if setting(config, REMOTE_STORAGE_SSE_KMS_KEY_ID).is_some() && !url.trim().starts_with("s3://") {
-        return Err(format!(
+        return Err(failure!(
             "{REMOTE_STORAGE_SSE_KMS_KEY_ID} is only for s3://. Remove it, and set the key in the store itself"
         ));
     }
-    let opened =
-        match url.trim().split_once("://") {
-            Some(("file", path)) if path.starts_with('/') => {
-                directory::Directory::open(Path::new(path)).map(|store| Arc::new(store) as SharedObjectStore)
-            }
-            Some((scheme @ ("s3" | "gs" | "az"), location)) => {
-                cloud::Cloud::open(config, scheme, location).map(|store| Arc::new(store) as SharedObjectStore)
-            }
-            _ => Err("expected s3://bucket/prefix, gs://bucket/prefix, az://container/prefix or file:///directory"
-                .to_owned()),
-        };
-    opened.map(Some).map_err(|problem| format!("{URL}: {problem}"))
+    let opened = match url.trim().split_once("://") {
+        Some(("file", path)) if path.starts_with('/') => {
+            directory::Directory::open(Path::new(path)).map(|store| Arc::new(store) as SharedObjectStore)
+        }
+        Some((scheme @ ("s3" | "gs" | "az"), location)) => {
+            cloud::Cloud::open(config, scheme, location).map(|store| Arc::new(store) as SharedObjectStore)
+        }
+        _ => Err("expected s3://bucket/prefix, gs://bucket/prefix, az://container/prefix or file:///directory".into()),
+    };
+    opened.map(Some).map_err(|problem| problem.about(URL))
 }
 
 #[cfg(test)]
@@ -104,7 +103,10 @@ mod tests {
         for (url, more, expected) in table {
             let settings = [&[(URL, url), (keys::REMOTE_STORAGE_ENDPOINT.name, "http://127.0.0.1:1")], more].concat();
             let settings = settings.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
-            let said = open(&BrokerConfig::from_settings(settings).expect("valid")).err().unwrap_or_default();
+            let said = open(&BrokerConfig::from_settings(settings).expect("valid"))
+                .err()
+                .map(Error::into_message)
+                .unwrap_or_default();
             assert!(said.contains(expected) && said.is_empty() == expected.is_empty(), "{url}: {said}");
         }
     }

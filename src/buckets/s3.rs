@@ -8,6 +8,7 @@ use coreline_config::keys::{
     self, REMOTE_STORAGE_CREDENTIALS_FILE, REMOTE_STORAGE_ENDPOINT, REMOTE_STORAGE_PATH_STYLE_ACCESS,
 };
 use coreline_config::{BrokerConfig, parse_properties};
+use coreline_formats::failure;
 use coreline_formats::text::decode;
 use object_store::aws::{AmazonS3Builder, AwsCredential};
 use object_store::path::Path;
@@ -24,7 +25,7 @@ const REREAD_AFTER: Duration = if cfg!(test) { Duration::ZERO } else { Duration:
 const STALE_TAG: &str = "00000000000000000000000000000001";
 
 /// Applies the settings. The caller has checked that there are credentials.
-pub(crate) fn builder(config: &BrokerConfig, bucket: &str) -> Result<AmazonS3Builder, String> {
+pub(crate) fn builder(config: &BrokerConfig, bucket: &str) -> Result<AmazonS3Builder, coreline_formats::Error> {
     let setting = |key| setting(config, key);
     let mut s3 = if config.get(keys::REMOTE_STORAGE_INSTANCE_CREDENTIALS) {
         AmazonS3Builder::from_env()
@@ -52,11 +53,11 @@ pub(crate) fn builder(config: &BrokerConfig, bucket: &str) -> Result<AmazonS3Bui
     Ok(s3.with_crypto_provider(Arc::new(S3Crypto)).with_bucket_name(bucket).with_disable_bulk_delete(true))
 }
 
-fn virtual_host(endpoint: &str, bucket: &str) -> Result<String, String> {
+fn virtual_host(endpoint: &str, bucket: &str) -> Result<String, coreline_formats::Error> {
     let is_name =
         |uri: hyper::Uri| uri.host().is_some_and(|host| host.trim_matches(['[', ']']).parse::<IpAddr>().is_err());
     if !endpoint.parse().is_ok_and(is_name) {
-        return Err(format!(
+        return Err(failure!(
             "{REMOTE_STORAGE_PATH_STYLE_ACCESS}=false requires a host name in {REMOTE_STORAGE_ENDPOINT}, but that is {endpoint}"
         ));
     }
@@ -64,7 +65,7 @@ fn virtual_host(endpoint: &str, bucket: &str) -> Result<String, String> {
 }
 
 /// Reads the default profile. The lines of a profile are properties.
-fn read_credentials(path: &str) -> Result<Arc<AwsCredential>, String> {
+fn read_credentials(path: &str) -> Result<Arc<AwsCredential>, coreline_formats::Error> {
     let unreadable = |why: String| format!("{REMOTE_STORAGE_CREDENTIALS_FILE}: cannot read {path}: {why}");
     let bytes = std::fs::read(path).map_err(|error| unreadable(error.to_string()))?;
     let text = decode(&bytes).map_err(|error| unreadable(error.to_string()))?;

@@ -5,7 +5,6 @@ pub(crate) mod flags;
 use super::CommonArgs;
 use super::table::{joined, table};
 use crate::dry_run::DryRun;
-use crate::failure::Failure;
 use crate::refusal::refusal;
 use coreline_client::acls::{Bindings, Entry, Resource, acls_of};
 use coreline_client::in_words::{not_found, printable};
@@ -13,6 +12,7 @@ use coreline_client::{Admin, call_coreline, error_reason, is_coreline};
 use coreline_connection::Client;
 use coreline_desired_state::access::dormant_denial;
 use coreline_formats::protocol::roles::DescribeRolesRequest;
+use coreline_formats::{Error, failure};
 use coreline_security::acl_binding::{PatternKind, ResourceKind};
 use coreline_security::{Acl, acl_mistakes};
 use flags::{EntryFlags, ResourceFlags, check_flags, entries_by_resource, parse_principals, resources};
@@ -83,7 +83,7 @@ enum Action {
 ///
 /// # Errors
 /// Returns a message for the user if an argument is invalid, or if the broker cannot be reached or returns an error.
-pub(crate) fn run(args: &AclArgs) -> Result<String, String> {
+pub(crate) fn run(args: &AclArgs) -> Result<String, Error> {
     let connect = || args.common.connect(TIMEOUT);
     let (done, acls) = match &args.action {
         Action::List { resources: flags, principal } => {
@@ -134,10 +134,10 @@ pub(crate) fn run(args: &AclArgs) -> Result<String, String> {
 }
 
 /// Refuses ACLs whose effect is not what their flags seem to say. `kafka-acls` adds them, as the original does.
-fn check_meaning(added: &Bindings, flags: &EntryFlags) -> Result<(), String> {
-    acls_of(added).try_for_each(|acl| acl_mistakes::check(&acl)).map_err(|why| printable(&why))?;
+fn check_meaning(added: &Bindings, flags: &EntryFlags) -> Result<(), Error> {
+    acls_of(added).try_for_each(|acl| acl_mistakes::check(&acl)).map_err(|why| why.reworded(printable))?;
     match acls_of(added).find(|acl| acl.resource == ResourceKind::Group && acl.pattern == PatternKind::Prefixed) {
-        Some(Acl { name, .. }) if flags.consumer => Err(format!(
+        Some(Acl { name, .. }) if flags.consumer => Err(failure!(
             "with --consumer, the pattern type would also allow every group whose name begins with {name}. Use --operation \
              Read instead, in one command for the topics and in another for --group {name}; give that one \
              --resource-pattern-type prefixed only if you mean all these groups",
@@ -148,7 +148,7 @@ fn check_meaning(added: &Bindings, flags: &EntryFlags) -> Result<(), String> {
 }
 
 /// Refuses a denial for a group while groups are off.
-fn check_denials(connect: impl Fn() -> Result<Client, String>, added: &Bindings) -> Result<(), String> {
+fn check_denials(connect: impl Fn() -> Result<Client, Error>, added: &Bindings) -> Result<(), Error> {
     let Some((why, role)) = acls_of(added).find_map(|acl| Some((dormant_denial(&acl)?, acl.principal.name))) else {
         return Ok(());
     };
@@ -165,12 +165,12 @@ fn check_denials(connect: impl Fn() -> Result<Client, String>, added: &Bindings)
             error_reason(code, roles.error_message.as_deref())
         ),
     };
-    Err(refusal(&why, &["--accept-exposure"]))
+    Err(refusal(&why, &["--accept-exposure"]).into())
 }
 
-fn wanted(resources: &ResourceFlags, entries: &EntryFlags, is_added: bool) -> Result<Bindings, String> {
-    let checked = check_flags(resources, entries).and_then(|()| entries_by_resource(resources, entries, is_added));
-    checked.map_err(|(Failure::Plain(why) | Failure::Error(why))| why)
+fn wanted(resources: &ResourceFlags, entries: &EntryFlags, is_added: bool) -> Result<Bindings, Error> {
+    check_flags(resources, entries)?;
+    entries_by_resource(resources, entries, is_added)
 }
 
 /// Returns the ACLs that [`delete`] would delete.
@@ -178,7 +178,7 @@ fn matching(
     client: &mut Client,
     filter: &Resource,
     entries: &BTreeSet<Entry>,
-) -> Result<Vec<(Resource, Entry)>, String> {
+) -> Result<Vec<(Resource, Entry)>, Error> {
     let matches = |found: &Entry| {
         entries.is_empty()
             || entries.contains(found)
@@ -189,7 +189,7 @@ fn matching(
     Ok(found.filter(|(_, entry)| matches(entry)).collect())
 }
 
-fn remove(client: &mut Client, wanted: &Bindings, dry_run: DryRun) -> Result<Bindings, String> {
+fn remove(client: &mut Client, wanted: &Bindings, dry_run: DryRun) -> Result<Bindings, Error> {
     let mut removed = Bindings::new();
     for (filter, entries) in wanted {
         let found = if dry_run.is_on {
@@ -204,9 +204,10 @@ fn remove(client: &mut Client, wanted: &Bindings, dry_run: DryRun) -> Result<Bin
     if removed.is_empty() {
         let (resource, entries) = wanted.first_key_value().expect("the flags name a resource");
         let row = joined(entries.first().into_iter().flat_map(Entry::names).chain(resource.names()), " ");
-        return Err(
-            not_found("ACL", row) + ": operation, host and pattern type must be those that 'coreline acl list' shows"
-        );
+        return Err(failure!(
+            "{}: operation, host and pattern type must be those that 'coreline acl list' shows",
+            not_found("ACL", row)
+        ));
     }
     Ok(removed)
 }

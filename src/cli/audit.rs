@@ -8,6 +8,7 @@ use clap::builder::PossibleValuesParser;
 use coreline_client::audit::{Event, Filter, KINDS, search};
 use coreline_client::in_words::parse_time;
 use coreline_client::now_ms;
+use coreline_formats::{Error, failure};
 use jiff::Timestamp;
 use std::time::Duration;
 
@@ -48,12 +49,12 @@ pub(crate) struct AuditArgs {
     limit: usize,
 }
 
-fn moment(text: &str) -> Result<i64, String> {
-    let expected = || "expected a duration such as 2h or 7d, or a time such as \"2026-01-31 12:00\"".to_owned();
+fn moment(text: &str) -> Result<i64, Error> {
+    let expected = || failure!("expected a duration such as 2h or 7d, or a time such as \"2026-01-31 12:00\"");
     parse_age(text).ok().map(|ms| now_ms().saturating_sub(ms)).or_else(|| parse_time(text)).ok_or_else(expected)
 }
 
-pub(crate) fn run(args: &AuditArgs) -> Result<String, String> {
+pub(crate) fn run(args: &AuditArgs) -> Result<String, Error> {
     let filter = Filter {
         since_ms: args.since,
         until_ms: args.until,

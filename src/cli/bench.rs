@@ -7,6 +7,7 @@ use crate::client_config::Part;
 use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand};
 use coreline_bench::load::{self, GroupsWorkload, Mode, Workload};
 use coreline_connection::{Client, Security};
+use coreline_formats::{Error, failure};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -78,14 +79,14 @@ pub(crate) struct Load<W: Args> {
 }
 
 impl<W: Args> Load<W> {
-    fn security(&self) -> Result<Security, String> {
+    fn security(&self) -> Result<Security, Error> {
         let mut config = self.config.read()?;
         let security = config.connection(TIMEOUT.into())?.security;
         config.finish(Part::Producer).map(|()| security)
     }
 
     /// Says which topic the load would use.
-    fn preview(&self, servers: &str, topic: &str) -> Result<String, String> {
+    fn preview(&self, servers: &str, topic: &str) -> Result<String, Error> {
         let found = Client::connect(servers, self.config.options(TIMEOUT)?)?.metadata(None)?.topics;
         let state = if found.contains_key(topic) { "which exists" } else { "which does not exist yet" };
         Ok(format!("would run the load against {servers} with the topic {topic}, {state}\n"))
@@ -93,7 +94,7 @@ impl<W: Args> Load<W> {
 }
 
 /// Runs the command. Returns its output.
-pub(crate) fn run(args: BenchArgs) -> Result<String, String> {
+pub(crate) fn run(args: BenchArgs) -> Result<String, Error> {
     match args {
         BenchArgs::Load(args) if args.dry_run.is_on => {
             args.preview(&args.workload.bootstrap_server, &args.workload.topic)
@@ -101,14 +102,14 @@ pub(crate) fn run(args: BenchArgs) -> Result<String, String> {
         BenchArgs::Load(args) => {
             let workload = Workload { security: args.security()?, ..args.workload };
             let done = terminal::with_clock(seconds(&workload), || load::run(&workload));
-            done.map(|result| result.text()).map_err(|error| error.to_string())
+            done.map(|result| result.text()).map_err(|error| failure!("{error}"))
         }
         BenchArgs::Other(Action::Groups(args)) if args.dry_run.is_on => {
             args.preview(&args.workload.bootstrap_server, &args.workload.topic)
         }
         BenchArgs::Other(Action::Groups(args)) => {
             let workload = GroupsWorkload { security: args.security()?, ..args.workload };
-            terminal::with_clock(None, || load::run_groups(&workload)).map_err(|error| error.to_string())
+            terminal::with_clock(None, || load::run_groups(&workload)).map_err(|error| failure!("{error}"))
         }
         BenchArgs::Other(Action::Suite(args)) => bench_suite::run(&args),
         BenchArgs::Other(Action::Table { files }) => {

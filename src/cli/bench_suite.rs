@@ -6,6 +6,7 @@ use crate::client_config::options_of_file;
 pub use coreline_bench::load::suite::parse_workload;
 use coreline_bench::load::suite::{Spec, Suite, Target, WORKLOAD_BYTES_MAX, standard_workloads, suite_page};
 use coreline_formats::text::decode;
+use coreline_formats::{Error, failure};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -69,14 +70,14 @@ pub struct SuiteArgs {
     json: bool,
 }
 
-fn parse_seconds(text: &str) -> Result<f64, String> {
+fn parse_seconds(text: &str) -> Result<f64, Error> {
     text.parse()
         .ok()
         .filter(|seconds| (0.0..=1e6).contains(seconds))
-        .ok_or_else(|| "expected 0 to 1000000 seconds".to_owned())
+        .ok_or_else(|| "expected 0 to 1000000 seconds".into())
 }
 
-fn parse_setting(text: &str) -> Result<(String, String), String> {
+fn parse_setting(text: &str) -> Result<(String, String), Error> {
     let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
     Ok((key.trim().to_owned(), value.trim().to_owned()))
 }
@@ -85,7 +86,7 @@ fn parse_setting(text: &str) -> Result<(String, String), String> {
 ///
 /// # Errors
 /// A message for the user. If single steps fail, the page is written all the same.
-pub fn run(args: &SuiteArgs) -> Result<String, String> {
+pub fn run(args: &SuiteArgs) -> Result<String, Error> {
     let workloads = workloads(args)?;
     if args.dry_run {
         return Ok(format!("{:#}\n", serde_json::json!(workloads)));
@@ -93,7 +94,7 @@ pub fn run(args: &SuiteArgs) -> Result<String, String> {
     let output = args.output.display();
     // Find out now, not after an hour. An earlier page stays until there is a new one.
     let opened = std::fs::OpenOptions::new().create(true).append(true).open(&args.output);
-    opened.map_err(|error| format!("cannot write {output}: {error}"))?;
+    opened.map_err(|error| failure!("cannot write {output}: {error}"))?;
     let suite = Suite {
         targets: targets(args)?,
         workloads,
@@ -104,23 +105,23 @@ pub fn run(args: &SuiteArgs) -> Result<String, String> {
     };
     let report = suite.run(&|line| terminal::note(line)).map_err(|error| error.to_string())?;
     std::fs::write(&args.output, suite_page(&report, &args.note))
-        .map_err(|error| format!("cannot write {output}: {error}"))?;
+        .map_err(|error| failure!("cannot write {output}: {error}"))?;
     let text = if args.json { format!("{}\n", serde_json::json!(report)) } else { format!("wrote {output}\n") };
     match report.failures() {
         0 => Ok(text),
-        failed => terminal::print(&text).and(Err(format!("{failed} of the steps failed; {output} has the others"))),
+        failed => terminal::print(&text).and(Err(failure!("{failed} of the steps failed; {output} has the others"))),
     }
 }
 
-fn workloads(args: &SuiteArgs) -> Result<Vec<Spec>, String> {
+fn workloads(args: &SuiteArgs) -> Result<Vec<Spec>, Error> {
     if args.seconds == Some(0.0) {
-        return Err("--seconds must be above 0".to_owned());
+        return Err("--seconds must be above 0".into());
     }
     if args.workloads.is_empty() {
         return Ok(standard_workloads(args.seconds.unwrap_or(STANDARD_SECONDS)));
     }
     let read = |path: &PathBuf| {
-        let mut spec = read_workload(path).map_err(|why| format!("{}: {why}", path.display()))?;
+        let mut spec = read_workload(path).map_err(|why| why.about(path.display()))?;
         spec.notes.iter().for_each(|note| terminal::note(format_args!("{}: {note}", path.display())));
         if let Some(seconds) = args.seconds {
             (spec.seconds, spec.warmup_seconds) = (seconds, seconds / 4.0);
@@ -130,7 +131,7 @@ fn workloads(args: &SuiteArgs) -> Result<Vec<Spec>, String> {
     args.workloads.iter().map(read).collect()
 }
 
-fn read_workload(path: &Path) -> Result<Spec, String> {
+fn read_workload(path: &Path) -> Result<Spec, Error> {
     let mut bytes = Vec::new();
     // Enough to find out that it is too large, also in UTF-16.
     let file = std::fs::File::open(path).map(|file| file.take(4 * WORKLOAD_BYTES_MAX as u64));
@@ -139,7 +140,7 @@ fn read_workload(path: &Path) -> Result<Spec, String> {
     parse_workload(&text, &path.file_stem().unwrap_or_default().to_string_lossy())
 }
 
-fn targets(args: &SuiteArgs) -> Result<Vec<Target>, String> {
+fn targets(args: &SuiteArgs) -> Result<Vec<Target>, Error> {
     let target = |name: &Option<String>, servers: &String, security| Target {
         name: name.as_ref().unwrap_or(servers).clone(),
         servers: servers.clone(),
@@ -150,7 +151,7 @@ fn targets(args: &SuiteArgs) -> Result<Vec<Target>, String> {
         let security = options_of_file(args.compare_config.as_deref(), TIMEOUT.into())?.security;
         targets.push(target(&args.compare_name, servers, security));
         if targets[0].name == targets[1].name {
-            return Err(format!("both clusters are named {}: give them different names with --name", targets[0].name));
+            return Err(failure!("both clusters are named {}: give them different names with --name", targets[0].name));
         }
     }
     Ok(targets)

@@ -7,12 +7,12 @@ use crate::balance::{TIMEOUT, TaskArgs, WINDOW, connect};
 use crate::dry_run::DryRun;
 use crate::quorum::refuse_two_voters;
 use crate::table::joined;
-use coreline_client::Trouble;
 use coreline_client::balance::{Balancer, moves_in_words};
 use coreline_client::in_words::{counted, not_found};
 use coreline_client::quorum::Quorum;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::balance::{Action, BrokerRow, DescribeBalanceResponse, Scope};
+use coreline_formats::{Error, failure};
 use std::time::Duration;
 
 /// List brokers, put them into maintenance, and decommission them.
@@ -87,7 +87,7 @@ enum Switch {
 ///
 /// # Errors
 /// Returns a message for the user if the cluster cannot be reached or refuses the command.
-pub(crate) fn run(args: &BrokerArgs) -> Result<String, String> {
+pub(crate) fn run(args: &BrokerArgs) -> Result<String, Error> {
     let balancer = &mut connect(&args.common)?;
     let report = match &args.command {
         Command::List => Report {
@@ -130,21 +130,17 @@ pub(crate) fn run(args: &BrokerArgs) -> Result<String, String> {
 }
 
 /// Gives the balancer a task for a broker. Returns true if that has changed something.
-fn alter(balancer: &mut Balancer, action: Action, node: i32, validate_only: bool) -> Result<bool, String> {
+fn alter(balancer: &mut Balancer, action: Action, node: i32, validate_only: bool) -> Result<bool, Error> {
     balancer.alter(action, node, validate_only).map_err(|why| match current(balancer) {
-        Ok(state) if is_refusal(&why, ErrorCode::BrokerIdNotRegistered) => {
-            format!(
+        Ok(state) if why.has_code(ErrorCode::BrokerIdNotRegistered) => {
+            failure!(
                 "{}: the cluster has {}",
                 not_found("broker", node),
                 joined(state.brokers.iter().map(|broker| broker.id), ", ")
             )
         }
-        _ => why.into(),
+        _ => why,
     })
-}
-
-fn is_refusal(trouble: &Trouble, code: ErrorCode) -> bool {
-    matches!(trouble, Trouble::Refused(found, _) if *found == code.code())
 }
 
 fn may_join(node: i32) -> String {
@@ -153,11 +149,11 @@ fn may_join(node: i32) -> String {
     )
 }
 
-fn recommission(balancer: &mut Balancer, node: i32, is_dry_run: bool) -> Result<Report, String> {
+fn recommission(balancer: &mut Balancer, node: i32, is_dry_run: bool) -> Result<Report, Error> {
     // The id is unknown, or may join already, or the cluster is too old to decommission anything.
     let is_free = [ErrorCode::BrokerIdNotRegistered, ErrorCode::InvalidRequest, ErrorCode::UnsupportedVersion];
     let has_changed = match balancer.alter(Action::CancelDecommission, node, is_dry_run) {
-        Err(why) if is_free.into_iter().any(|code| is_refusal(&why, code)) => false,
+        Err(why) if is_free.into_iter().any(|code| why.has_code(code)) => false,
         other => other?,
     };
     let state = current(balancer)?;
@@ -170,8 +166,8 @@ fn recommission(balancer: &mut Balancer, node: i32, is_dry_run: bool) -> Result<
     Ok(Report { status, summary, state })
 }
 
-fn current(balancer: &mut Balancer) -> Result<DescribeBalanceResponse, String> {
-    Ok(balancer.describe(Scope::Current, -1, Duration::ZERO)?)
+fn current(balancer: &mut Balancer) -> Result<DescribeBalanceResponse, Error> {
+    balancer.describe(Scope::Current, -1, Duration::ZERO)
 }
 
 fn find(state: &DescribeBalanceResponse, node: i32) -> Option<&BrokerRow> {
@@ -186,7 +182,7 @@ fn decommission_action(balancer: &mut Balancer, node: i32, allow_unknown: bool) 
     let is_unknown = allow_unknown
         && balancer
             .alter(Action::Decommission, node, true)
-            .is_err_and(|why| is_refusal(&why, ErrorCode::BrokerIdNotRegistered));
+            .is_err_and(|why| why.has_code(ErrorCode::BrokerIdNotRegistered));
     if is_unknown { Action::DecommissionUnknown } else { Action::Decommission }
 }
 
@@ -196,7 +192,7 @@ fn check_remaining_voters(
     common: &CommonArgs,
     action: Action,
     node: i32,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     // The refusals of the controller come first, because no flag overrides them.
     alter(balancer, action, node, true)?;
     let (state, quorum) = (current(balancer)?, Quorum::describe(&mut common.connect(TIMEOUT)?)?);
@@ -208,7 +204,7 @@ fn check_remaining_voters(
     refuse_two_voters(staying.len() - 1)
 }
 
-fn decommission(balancer: &mut Balancer, action: Action, node: i32, task: &TaskArgs) -> Result<Report, String> {
+fn decommission(balancer: &mut Balancer, action: Action, node: i32, task: &TaskArgs) -> Result<Report, Error> {
     let is_unknown = action == Action::DecommissionUnknown;
     alter(balancer, action, node, task.dry_run.is_on)?;
     let before = balancer.describe(Scope::Decommission, node, Duration::ZERO)?;
@@ -232,7 +228,7 @@ fn decommission(balancer: &mut Balancer, action: Action, node: i32, task: &TaskA
     }
     let state = follow(balancer, |state| find(state, node).is_none_or(|broker| broker.mode.is_none()))?;
     if find(&state, node).is_some() {
-        return Err(format!(
+        return Err(failure!(
             "broker {node} is still in the cluster: the task was cancelled, or the broker was restarted"
         ));
     }
@@ -251,7 +247,7 @@ fn decommission(balancer: &mut Balancer, action: Action, node: i32, task: &TaskA
     Ok(Report { status: Status::Complete, summary, state })
 }
 
-fn begin_maintenance(balancer: &mut Balancer, node: i32, task: &TaskArgs) -> Result<Report, String> {
+fn begin_maintenance(balancer: &mut Balancer, node: i32, task: &TaskArgs) -> Result<Report, Error> {
     alter(balancer, Action::BeginMaintenance, node, task.dry_run.is_on)?;
     if task.dry_run.is_on || task.no_wait {
         let state = current(balancer)?;
@@ -267,7 +263,7 @@ fn begin_maintenance(balancer: &mut Balancer, node: i32, task: &TaskArgs) -> Res
             summary: format!("broker {node} is in maintenance, and leads no partitions"),
             state,
         }),
-        left => Err(format!(
+        left => Err(failure!(
             "broker {node} is in maintenance, but still leads {}, because no healthy replica can take over. Do not stop \
              it yet: see `coreline status`, and repeat the command",
             counted(left, "partition")
@@ -275,7 +271,7 @@ fn begin_maintenance(balancer: &mut Balancer, node: i32, task: &TaskArgs) -> Res
     }
 }
 
-fn end_maintenance(balancer: &mut Balancer, node: i32, task: &TaskArgs) -> Result<Report, String> {
+fn end_maintenance(balancer: &mut Balancer, node: i32, task: &TaskArgs) -> Result<Report, Error> {
     alter(balancer, Action::EndMaintenance, node, task.dry_run.is_on)?;
     let (status, verb, state) = match (task.dry_run.is_on, task.no_wait) {
         (true, _) => (Status::DryRun, "would leave", current(balancer)?),

@@ -6,6 +6,7 @@ use crate::client_config::{ClientConfig, options_of_file};
 use coreline_client::now_ms;
 use coreline_client::users::fill_randomly;
 use coreline_connection::{ConnectOptions, Login, NextToken, Security, Tls};
+use coreline_formats::{Error, failure};
 use coreline_node::security::own_login::OwnLogin;
 use coreline_security::server_login::Nonce;
 use coreline_security::settings::{ClientSecurity, Find, Store, StoreSource, TlsSettings};
@@ -35,13 +36,13 @@ impl ConfigArgs {
     }
 
     /// Returns the file's settings, for a command that takes more of them than those of connections.
-    pub(super) fn read(&self) -> Result<ClientConfig, String> {
+    pub(super) fn read(&self) -> Result<ClientConfig, Error> {
         ClientConfig::read(self.command_config.as_deref(), &[])
     }
 
     /// Returns the settings of all connections of a command. `timeout` is for the connection and for each response,
     /// unless the file says something else.
-    pub(super) fn options(&self, timeout: Duration) -> Result<ConnectOptions, String> {
+    pub(super) fn options(&self, timeout: Duration) -> Result<ConnectOptions, Error> {
         options_of_file(self.command_config.as_deref(), timeout.into())
     }
 }
@@ -50,13 +51,13 @@ impl ConfigArgs {
 ///
 /// # Errors
 /// A setting or a file that cannot be used. The message has no secret.
-pub(super) fn read_security(find: Find<'_>) -> Result<Security, String> {
+pub(super) fn read_security(find: Find<'_>) -> Result<Security, Error> {
     let protocol = find("security.protocol").filter(|text| !text.trim().is_empty());
     let protocol = match &protocol {
         None => SecurityProtocol::Plaintext,
         Some(text) => SecurityProtocol::parse(text).ok_or_else(|| {
             let names = SecurityProtocol::ALL.map(SecurityProtocol::name).join(", ");
-            format!("Invalid value {text} for configuration security.protocol: expected one of {names}")
+            failure!("Invalid value {text} for configuration security.protocol: expected one of {names}")
         })?,
     };
     let find: Find<'_> = &|key| match (key, find(key)) {
@@ -70,7 +71,7 @@ pub(super) fn read_security(find: Find<'_>) -> Result<Security, String> {
 ///
 /// # Errors
 /// As [`read_security`].
-pub(super) fn connect_as(settings: ClientSecurity) -> Result<Security, String> {
+pub(super) fn connect_as(settings: ClientSecurity) -> Result<Security, Error> {
     let tls = match &settings.tls {
         None => None,
         Some(tls) => {
@@ -86,10 +87,10 @@ pub(super) fn connect_as(settings: ClientSecurity) -> Result<Security, String> {
 }
 
 /// Reads the files that the settings name.
-fn read_stores(settings: &TlsSettings) -> Result<StoreFiles, String> {
+fn read_stores(settings: &TlsSettings) -> Result<StoreFiles, Error> {
     let read = |store: &Option<Store>, key: &str| match store.as_ref().map(|store| &store.source) {
         Some(StoreSource::File(path)) => {
-            std::fs::read(path).map(Some).map_err(|error| format!("{key}: {}: {error}", path.display()))
+            std::fs::read(path).map(Some).map_err(|error| failure!("{key}: {}: {error}", path.display()))
         }
         _ => Ok(None),
     };
@@ -101,11 +102,12 @@ fn read_stores(settings: &TlsSettings) -> Result<StoreFiles, String> {
     Ok(StoreFiles { key_store, trust_store })
 }
 
-fn read_system_authorities(places: &[&Path]) -> Result<Vec<u8>, String> {
+fn read_system_authorities(places: &[&Path]) -> Result<Vec<u8>, Error> {
     places.iter().find_map(|path| std::fs::read(path).ok()).ok_or_else(|| {
-        "ssl.truststore.location: expected a file with trusted CA certificates, because the system trust store is \
+        failure!(
+            "ssl.truststore.location: expected a file with trusted CA certificates, because the system trust store is \
          empty"
-            .to_owned()
+        )
     })
 }
 
@@ -126,11 +128,11 @@ impl Login for UserLogin {
         }
     }
 
-    fn begin(&self, host: &str) -> Result<(Vec<u8>, NextToken), String> {
+    fn begin(&self, host: &str) -> Result<(Vec<u8>, NextToken), Error> {
         let mut nonce = Nonce::default();
         fill_randomly(&mut nonce)?;
         let (mut exchange, token) = self.0.begin(host, nonce, now_ms())?;
-        Ok((token, Box::new(move |answer: &[u8]| exchange.next(answer).map_err(|error| error.to_string()))))
+        Ok((token, Box::new(move |answer: &[u8]| exchange.next(answer).map_err(|error| failure!("{error}")))))
     }
 }
 
@@ -138,7 +140,7 @@ impl Login for UserLogin {
 mod tests {
     use super::*;
 
-    fn read(pairs: &[(&str, &str)]) -> Result<Security, String> {
+    fn read(pairs: &[(&str, &str)]) -> Result<Security, Error> {
         read_security(&|key| pairs.iter().find(|(known, _)| *known == key).map(|(_, value)| (*value).to_owned()))
     }
 
@@ -177,7 +179,8 @@ mod tests {
         std::fs::write(file.path(), " ").expect("written");
         let error = login.begin("localhost").err().expect("no token");
         assert!(
-            error.starts_with("sasl.oauthbearer.token.endpoint.url: ") && error.ends_with("it is empty"),
+            error.message().starts_with("sasl.oauthbearer.token.endpoint.url: ")
+                && error.message().ends_with("it is empty"),
             "{error}"
         );
     }
@@ -201,7 +204,10 @@ mod tests {
             (&[("security.protocol", "SSL"), ("ssl.keystore.location", "/no/such")][..], "ssl.keystore.location: /no"),
         ] {
             let error = read(settings).expect_err(expected);
-            assert!(error.starts_with(expected) && !error.contains("hunter2"), "{settings:?}: {error}");
+            assert!(
+                error.message().starts_with(expected) && !error.message().contains("hunter2"),
+                "{settings:?}: {error}"
+            );
         }
         assert!(read(&[("security.protocol", " ")]).is_ok_and(|security| security.login.is_none()));
     }
@@ -211,6 +217,8 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), "pem").expect("written");
         assert_eq!(read_system_authorities(&[Path::new("/no/such"), file.path()]), Ok(b"pem".to_vec()));
-        assert!(read_system_authorities(&[]).is_err_and(|error| error.starts_with("ssl.truststore.location: ")));
+        assert!(
+            read_system_authorities(&[]).is_err_and(|error| error.message().starts_with("ssl.truststore.location: "))
+        );
     }
 }

@@ -84,7 +84,7 @@ pub(crate) fn run(args: &ConfigArgs) -> ExitCode {
     let loaded = match loaded {
         Ok(loaded) => loaded,
         Err(problem) => {
-            super::print_error(&problem);
+            super::print_error(problem.message());
             return invalid;
         }
     };
@@ -92,7 +92,7 @@ pub(crate) fn run(args: &ConfigArgs) -> ExitCode {
         (Action::Check { bootstrap_server, client, .. }, config) => {
             let ask = |(servers, node_id): (&String, i32)| {
                 let access = ClusterAccess { servers: servers.clone(), options: client.options(TIMEOUT)? };
-                ClusterFacts::ask(&access, node_id).map_err(|why| format!("failed to ask the cluster: {why}"))
+                ClusterFacts::ask(&access, node_id).map_err(|why| why.about("failed to ask the cluster"))
             };
             let node_id = config.as_ref().ok().map(|config| config.node_id);
             let found = match bootstrap_server.as_ref().zip(node_id).map(ask).transpose() {

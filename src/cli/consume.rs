@@ -22,6 +22,7 @@ use coreline_client::{ClusterAccess, now_ms};
 use coreline_connection::{ConnectOptions, OffsetSpec};
 use coreline_formats::log::schema_ids::KnownSchemas;
 use coreline_formats::protocol::share::AcknowledgeType;
+use coreline_formats::{Error, failure};
 use coreline_registry::wire::{Identifier, header_name, identify, with_prefix};
 use coreline_web::registry::SharedRegistry;
 use serde_json::Value;
@@ -114,12 +115,12 @@ struct Settings {
 }
 
 impl Settings {
-    fn read(args: &ConsumeArgs) -> Result<Self, String> {
+    fn read(args: &ConsumeArgs) -> Result<Self, Error> {
         let mut config = args.config.read()?;
         let is_decided = args.group.is_some() || args.share.is_some() || args.no_group || !args.partition.is_empty();
         // Joining it would take records away from the application whose file this may be.
         if let Some(group) = config.take("group.id").filter(|group| !group.is_empty() && !is_decided) {
-            return Err(format!(
+            return Err(failure!(
                 "the client settings have group.id={group}: add --group {group} to consume and commit as its member, or \
                  --no-group"
             ));
@@ -154,7 +155,7 @@ struct Decoder {
 }
 
 impl Decoder {
-    fn open(args: &ConsumeArgs, access: ClusterAccess) -> Result<Self, String> {
+    fn open(args: &ConsumeArgs, access: ClusterAccess) -> Result<Self, Error> {
         if !args.decode {
             return Ok(Self::default());
         }
@@ -176,7 +177,7 @@ impl Decoder {
                 Ok(value) => return Some(value),
                 Err(why) => why,
             },
-            None => header.map(|_| "it is not registered".to_owned())?,
+            None => header.map(|_| failure!("it is not registered"))?,
         };
         if self.reported.insert(schema) {
             tracing::warn!("failed to decode some keys or values: {schema}: {why}");
@@ -198,9 +199,9 @@ fn part_of(record: &Record, is_key: bool) -> Option<&[u8]> {
     if is_key { record.key.as_deref() } else { record.value.as_deref() }
 }
 
-fn parse_start(text: &str) -> Result<Start, String> {
+fn parse_start(text: &str) -> Result<Start, Error> {
     let wrong =
-        || format!("--offset {text}: expected beginning, end, a number, -N, or a time such as \"@2026-01-31 12:00\"");
+        || failure!("--offset {text}: expected beginning, end, a number, -N, or a time such as \"@2026-01-31 12:00\"");
     match text {
         "beginning" | "earliest" => return Ok(Start::Spec(OffsetSpec::Earliest)),
         "end" | "latest" => return Ok(Start::Spec(OffsetSpec::Latest)),
@@ -218,7 +219,7 @@ fn parse_start(text: &str) -> Result<Start, String> {
 /// # Errors
 /// Returns a message for the user if an argument is invalid, if the topic does not exist, if the broker cannot be
 /// reached or returns an error, or if standard output cannot be written.
-pub(crate) fn run(args: &ConsumeArgs) -> Result<String, String> {
+pub(crate) fn run(args: &ConsumeArgs) -> Result<String, Error> {
     let Settings { connection, start, isolation_level, commit_interval } = Settings::read(args)?;
     let access = ClusterAccess { servers: args.bootstrap_server.clone(), options: connection.clone() };
     let mut decoder = Decoder::open(args, access.clone())?;
@@ -239,7 +240,7 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<String, String> {
             let Start::Spec(otherwise) = start else {
                 let flag = if args.share.is_some() { "--share" } else { "--group" };
                 let offset = args.offset.as_deref().unwrap_or_default();
-                return Err(format!("--offset {offset}: with {flag}, expected beginning, end or @TIME"));
+                return Err(failure!("--offset {offset}: with {flag}, expected beginning, end or @TIME"));
             };
             let mut groups = Groups::connect(&args.bootstrap_server, connection)?;
             let source = if args.dry_run {
@@ -302,32 +303,32 @@ fn note_open_transaction(access: &ClusterAccess, partitions: &[TopicPartition]) 
 }
 
 /// Returns the offsets at which a group would go on, without joining it.
-fn offsets_of(groups: &mut Groups, group: &str, is_share: bool) -> Result<Offsets, String> {
+fn offsets_of(groups: &mut Groups, group: &str, is_share: bool) -> Result<Offsets, Error> {
     if group.is_empty() {
-        return Err("the group id is empty (INVALID_GROUP_ID)".to_owned());
+        return Err("the group id is empty (INVALID_GROUP_ID)".into());
     }
     if !has_groups(groups)? {
         return Ok(Offsets::new());
     }
     match groups.find(group)? {
-        Some(found) if (found.kind == SHARE) != is_share => Err(format!(
+        Some(found) if (found.kind == SHARE) != is_share => Err(failure!(
             "group {} has the type {}: use {}",
             coreline_client::in_words::printable(group),
             found.kind,
             if is_share { "--group" } else { "--share" }
         )),
-        _ => Ok(committed(groups, group)?),
+        _ => committed(groups, group),
     }
 }
 
 /// Returns the partitions that `--partition` names, or all.
-fn chosen(args: &ConsumeArgs, all: Vec<TopicPartition>) -> Result<Vec<TopicPartition>, String> {
+fn chosen(args: &ConsumeArgs, all: Vec<TopicPartition>) -> Result<Vec<TopicPartition>, Error> {
     if args.partition.is_empty() {
         return Ok(all);
     }
     let one = |partition: &i32| {
         let found = all.iter().find(|(_, index)| index == partition).cloned();
-        found.ok_or_else(|| format!("partition {partition}: {} has partitions 0 to {}", args.topic, all.len() - 1))
+        found.ok_or_else(|| failure!("partition {partition}: {} has partitions 0 to {}", args.topic, all.len() - 1))
     };
     args.partition.iter().map(one).collect()
 }
@@ -361,22 +362,22 @@ fn write_record(
 }
 
 /// Reads a value of `isolation.level`.
-pub(crate) fn isolation_level(text: &str) -> Result<IsolationLevel, String> {
+pub(crate) fn isolation_level(text: &str) -> Result<IsolationLevel, Error> {
     let expected = "expected read_committed or read_uncommitted";
     IsolationLevel::from_str(text.trim(), true)
-        .map_err(|_| format!("Invalid value {text} for configuration isolation.level: {expected}"))
+        .map_err(|_| failure!("Invalid value {text} for configuration isolation.level: {expected}"))
 }
 
 /// Reads a value of `auto.offset.reset`, as Java or librdkafka spell it.
-pub(crate) fn offset_reset(text: &str) -> Result<OffsetSpec, String> {
+pub(crate) fn offset_reset(text: &str) -> Result<OffsetSpec, Error> {
     match text.trim().split_once(':').unwrap_or((text.trim(), "")) {
         ("earliest" | "smallest" | "beginning", "") => Ok(OffsetSpec::Earliest),
         ("latest" | "largest" | "end", "") => Ok(OffsetSpec::Latest),
         ("by_duration", duration) => {
-            let ago = parse_age(duration).map_err(|why| format!("auto.offset.reset: {duration}: {why}"))?;
+            let ago = parse_age(duration).map_err(|why| why.about(format_args!("auto.offset.reset: {duration}")))?;
             Ok(OffsetSpec::At((now_ms() - ago).max(0)))
         }
-        _ => Err(format!(
+        _ => Err(failure!(
             "Invalid value {text} for configuration auto.offset.reset: expected earliest, latest or by_duration:PERIOD"
         )),
     }
@@ -396,8 +397,8 @@ mod tests {
         assert!(parse_start("@x").is_err() && parse_start("@-1").is_err());
         for wrong in ["soon", "@yesterday"] {
             let error = parse_start(wrong).expect_err("neither a number nor a time");
-            let example = error.split('"').nth(1).expect("an example");
-            assert!(error.contains(wrong) && parse_start(example).is_ok(), "{error}");
+            let example = error.message().split('"').nth(1).expect("an example");
+            assert!(error.message().contains(wrong) && parse_start(example).is_ok(), "{error}");
         }
     }
 }

@@ -16,6 +16,7 @@ use coreline_config::Source;
 use coreline_connection::{Client, ConnectOptions};
 use coreline_formats::protocol::describe_diagnostics::DescribeDiagnosticsRequest;
 use coreline_formats::protocol::describe_latency::DescribeLatencyRequest;
+use coreline_formats::{Error, failure};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use jiff::Timestamp;
@@ -64,15 +65,16 @@ struct Bundle {
 }
 
 impl Bundle {
-    fn add_json(&mut self, name: &str, value: Result<Value, String>) {
+    fn add_json(&mut self, name: &str, value: Result<Value, Error>) {
         match value {
             Ok(value) => self.files.push((name.to_owned(), format!("{value:#}\n").into())),
             Err(why) => self.missing.push(format!("{name}: {why}")),
         }
     }
 
-    fn add_node(&mut self, id: i32, collected: Result<Self, String>) {
-        let Self { files, missing } = collected.unwrap_or_else(|why| Self { files: Vec::new(), missing: vec![why] });
+    fn add_node(&mut self, id: i32, collected: Result<Self, Error>) {
+        let Self { files, missing } =
+            collected.unwrap_or_else(|why| Self { files: Vec::new(), missing: vec![why.into_message()] });
         for (name, contents) in files {
             if is_plain_path(&name) {
                 self.files.push((format!("node-{id}/{name}"), contents));
@@ -110,7 +112,7 @@ fn is_plain_path(path: &str) -> bool {
 ///
 /// # Errors
 /// Returns a message for the user if no broker can be reached, or if the archive cannot be written.
-pub(crate) fn run(args: &DebugBundleArgs) -> Result<String, String> {
+pub(crate) fn run(args: &DebugBundleArgs) -> Result<String, Error> {
     let (access, now) = (args.common.access(TIMEOUT)?, Timestamp::now());
     let controller_options = args.controller_config.as_deref().map(|file| options_of_file(Some(file), TIMEOUT.into()));
     let controller_options = controller_options.transpose()?.unwrap_or_else(|| access.options.clone());
@@ -120,7 +122,7 @@ pub(crate) fn run(args: &DebugBundleArgs) -> Result<String, String> {
     // Before the work, so that a wrong path is reported at once.
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
     let file =
-        file.map_err(|cause| format!("cannot create {}: {cause}; choose another file with --output", path.display()))?;
+        file.map_err(|cause| failure!("cannot create {}: {cause}; choose another file with --output", path.display()))?;
 
     let mut bundle = Bundle::default();
     let mut silent = silent_nodes(&mut nodes, &access.options);
@@ -164,7 +166,7 @@ fn impatient(options: &ConnectOptions) -> ConnectOptions {
 
 /// Returns the nodes that do not complete a connection, each with the reason. A node with one stalled core gets a second
 /// chance, because another core may accept that.
-fn silent_nodes(nodes: &mut [NodeClient], options: &ConnectOptions) -> BTreeMap<i32, String> {
+fn silent_nodes(nodes: &mut [NodeClient], options: &ConnectOptions) -> BTreeMap<i32, Error> {
     let connect = |node: &NodeClient| Client::connect(&node.address, impatient(options)).map(drop);
     let greeted = on_each(nodes, |node| Ok(connect(node).or_else(|_| connect(node))?));
     nodes.iter().zip(greeted).filter_map(|(node, greeted)| Some((node.id, greeted.err()?))).collect()
@@ -180,9 +182,9 @@ fn collect_cluster(
     let traffic = Traffic::measure(brokers, true, Duration::from_secs(1));
     bundle.add_json("top.json", Ok(top::to_json(&traffic, &View::ALL, Order::Load, usize::MAX)));
     let status = Status::gather(&access.servers, for_status, None, true, |_| true, &mut |_| Ok(()));
-    bundle.add_json("status.json", status.as_ref().map(status::to_json).map_err(String::clone));
+    bundle.add_json("status.json", status.as_ref().map(status::to_json).map_err(Error::clone));
     bundle.add_json("topics.json", topics(access));
-    let unknown = || Err("the status is not known".to_owned());
+    let unknown = || Err(failure!("the status is not known"));
     status.ok().and_then(|status| status.controllers).unwrap_or_else(unknown).unwrap_or_else(|why| {
         bundle.missing.push(format!("dedicated controllers, if there are any: {why}"));
         Quorum::default()
@@ -190,7 +192,7 @@ fn collect_cluster(
 }
 
 /// Returns the replicas of all topics, and the settings that were made on them.
-fn topics(access: &ClusterAccess) -> Result<Value, String> {
+fn topics(access: &ClusterAccess) -> Result<Value, Error> {
     let mut client = Client::connect(&access.servers, &access.options)?;
     let mut all = Map::new();
     for (name, topic) in client.metadata(None)?.topics {
@@ -208,7 +210,7 @@ fn topics(access: &ClusterAccess) -> Result<Value, String> {
     Ok(all.into())
 }
 
-fn collect_node(node: &mut NodeClient, is_broker: bool) -> Result<Bundle, String> {
+fn collect_node(node: &mut NodeClient, is_broker: bool) -> Result<Bundle, Error> {
     let mut bundle = Bundle::default();
     match node.call(&DescribeDiagnosticsRequest) {
         Ok(response) if response.error_code == 0 => (bundle.files, bundle.missing) = (response.files, response.errors),

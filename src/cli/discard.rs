@@ -8,6 +8,7 @@ use coreline_client::error_reason;
 use coreline_client::in_words::printable;
 use coreline_client::topic_use::active_brokers;
 use coreline_formats::protocol::discard_unreadable::DiscardUnreadableRequest;
+use coreline_formats::{Error, failure};
 use serde_json::json;
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ pub(crate) struct DiscardArgs {
 }
 
 /// Runs the command. Returns its output.
-pub(crate) fn run(common: &CommonArgs, args: &DiscardArgs, of_transactions: bool) -> Result<String, String> {
+pub(crate) fn run(common: &CommonArgs, args: &DiscardArgs, of_transactions: bool) -> Result<String, Error> {
     let request = DiscardUnreadableRequest { of_transactions, id: args.id.clone(), validate_only: args.dry_run.is_on };
     let (mut brokers, mut records, mut failures) = (active_brokers(&common.access(TIMEOUT)?)?, Vec::new(), Vec::new());
     for response in on_each(&mut brokers, |broker| broker.call(&request)) {
@@ -31,17 +32,18 @@ pub(crate) fn run(common: &CommonArgs, args: &DiscardArgs, of_transactions: bool
                 failures.extend((response.error_code != 0).then(|| error_reason(response.error_code, None)));
                 records.extend(response.records);
             }
-            Err(why) => failures.push(why),
+            Err(why) => failures.push(why.into_message()),
         }
     }
     let verb = args.dry_run.words("discarded", "would discard");
     let done = lines(records.iter().map(|record| format!("{verb} {record}")));
     if let Some(why) = failures.first() {
-        return Err(format!("not all brokers have looked for unreadable records: {why}\n{done}").trim_end().to_owned());
+        let text = format!("not all brokers have looked for unreadable records: {why}\n{done}");
+        return Err(text.trim_end().into());
     }
     if records.is_empty() {
         let whose = args.id.as_deref().map_or_else(|| "without an id".to_owned(), |id| format!("of {}", printable(id)));
-        return Err(format!("there is no unreadable record {whose}; `coreline status` names those that there are"));
+        return Err(failure!("there is no unreadable record {whose}; `coreline status` names those that there are"));
     }
     if common.json {
         return Ok(format!("{}\n", json!({ "id": args.id, "discarded": records })));

@@ -2,14 +2,15 @@
 //! as it can know that, and names the rest.
 
 use crate::terminal::note;
-use coreline_client::Trouble;
 use coreline_client::groups::Groups;
 use coreline_client::mirrors::describe;
+use coreline_client::refused_with_reason;
 use coreline_client::topic_changes::Mode;
 use coreline_cluster::controller::mirrors::read_only_message;
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::topic_name::{OFFSETS_TOPIC, STATE_TOPIC};
+use coreline_formats::{Error, failure};
 
 /// What the dry runs of commands cannot check, because the API has no way to validate a request, or because only the change
 /// itself shows it. The first entry with which a command begins applies. A test lists the commands that need none.
@@ -96,7 +97,7 @@ impl DryRun {
         self,
         done: impl Iterator<Item = &'a String>,
         failed: &[String],
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         self.check_changes(("deleted", "would delete"), done, failed)
     }
 
@@ -106,12 +107,12 @@ impl DryRun {
         (made, planned): (&str, &str),
         done: impl Iterator<Item = &'a String>,
         failed: &[String],
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let done: Vec<_> = done.map(String::as_str).collect();
         match (failed, &done[..]) {
             ([], _) => Ok(()),
-            (_, []) => Err(failed.join("; ")),
-            _ => Err(format!("{}; {} {}", failed.join("; "), self.words(made, planned), done.join(", "))),
+            (_, []) => Err(failed.join("; ").into()),
+            _ => Err(failure!("{}; {} {}", failed.join("; "), self.words(made, planned), done.join(", "))),
         }
     }
 
@@ -122,21 +123,21 @@ impl DryRun {
 }
 
 /// Returns false if the cluster has no groups yet. A dry run must then ask for no coordinator: that creates the offsets topic.
-pub(crate) fn has_groups(groups: &mut Groups) -> Result<bool, Trouble> {
+pub(crate) fn has_groups(groups: &mut Groups) -> Result<bool, Error> {
     // A user may see groups, but not their topic.
     Ok(groups.partitions(OFFSETS_TOPIC)?.is_some() || !groups.list(&[], &[])?.is_empty())
 }
 
 /// Refuses the topics of coordinators, whose records clients cannot change.
-pub(crate) fn check_not_internal(topic: &str) -> Result<(), Trouble> {
+pub(crate) fn check_not_internal(topic: &str) -> Result<(), Error> {
     if ![OFFSETS_TOPIC, STATE_TOPIC].contains(&topic) {
         return Ok(());
     }
-    Err(Trouble::with_reason(ErrorCode::InvalidTopicException.code(), Some(&format!("{topic} is an internal topic."))))
+    Err(refused_with_reason(ErrorCode::InvalidTopicException.code(), Some(&format!("{topic} is an internal topic."))))
 }
 
 /// Refuses a topic whose records cannot be written or deleted. It takes the connection, because a broker without mirrors closes it.
-pub(crate) fn check_writable(mut client: Client, topic: &str) -> Result<(), Trouble> {
+pub(crate) fn check_writable(mut client: Client, topic: &str) -> Result<(), Error> {
     check_not_internal(topic)?;
     let mirrors = describe(&mut client, "").unwrap_or_else(|why| {
         note(format_args!("Not checked: whether a mirror keeps {topic} read-only: {why}"));
@@ -147,7 +148,7 @@ pub(crate) fn check_writable(mut client: Client, topic: &str) -> Result<(), Trou
         .find(|mirror| mirror.topics.iter().any(|row| row.name == topic && crate::mirror::is_read_only(row)))
     {
         Some(mirror) => {
-            Err(Trouble::with_reason(ErrorCode::PolicyViolation.code(), Some(&read_only_message(topic, &mirror.name))))
+            Err(refused_with_reason(ErrorCode::PolicyViolation.code(), Some(&read_only_message(topic, &mirror.name))))
         }
         None => Ok(()),
     }

@@ -6,7 +6,8 @@ use super::table::{lines, table};
 use coreline_client::features::{UPGRADE, downgrade, leave_out_missing, levels_of_release, once_each};
 use coreline_client::in_words::not_found;
 use coreline_client::release_versions::{level_name, parse_level};
-use coreline_client::{Admin, error_reason};
+use coreline_client::{Admin, refused_with_reason};
+use coreline_formats::{Error, failure};
 use kafka_protocol::messages::ApiVersionsResponse;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -53,7 +54,7 @@ struct Target {
 }
 
 /// Runs the command. Returns its output.
-pub(crate) fn run(args: &FeatureArgs) -> Result<String, String> {
+pub(crate) fn run(args: &FeatureArgs) -> Result<String, Error> {
     let mut client = args.common.connect(TIMEOUT)?;
     let described = Admin::new(&mut client).features()?;
     let (known, as_json) = (levels(&described), args.common.json);
@@ -70,11 +71,11 @@ pub(crate) fn run(args: &FeatureArgs) -> Result<String, String> {
     if release_version.is_some() {
         leave_out_missing(&mut wanted, &described);
     } else if let Some(name) = wanted.keys().find(|name| !known.contains_key(name.as_str())) {
-        return Err(not_found("feature", name) + "; 'coreline feature list' shows all features");
+        return Err(failure!("{}; 'coreline feature list' shows all features", not_found("feature", name)));
     }
     let response = Admin::new(&mut client).update_features(&wanted, kind, dry_run.mode())?;
     if response.error_code != 0 {
-        return Err(error_reason(response.error_code, response.error_message.as_deref()));
+        return Err(refused_with_reason(response.error_code, response.error_message.as_deref()));
     }
     let changes = wanted.iter().map(|(name, to)| (name, known.get(name.as_str()).map_or(0, |[level, ..]| *level), *to));
     if as_json {

@@ -6,31 +6,32 @@ use bytes::Bytes;
 use coreline_client::now_ms;
 pub(super) use coreline_client::record_json::{text_or_hex, write_line};
 use coreline_connection::NewRecord;
+use coreline_formats::{Error, failure};
 use serde_json::Value;
 
 /// Reads a line.
 ///
 /// # Errors
 /// It is not a JSON object with the fields of a record.
-pub(super) fn parse_line(line: &str) -> Result<Parsed, String> {
+pub(super) fn parse_line(line: &str) -> Result<Parsed, Error> {
     let parsed: Value = serde_json::from_str(line).map_err(|e| e.to_string().replace("line 1 column", "column"))?;
     let object = parsed.as_object().ok_or("expected a JSON object")?;
     if let Some(mark) = object.get("transaction") {
-        return Err(format!(
+        return Err(failure!(
             "the record's transaction is {mark}, but it would be stored as committed: consume with read_committed"
         ));
     }
     // `coreline consume` prints the offset. The record gets another one.
     let known = ["key", "value", "headers", "partition", "timestamp", "offset"];
     if let Some(unknown) = object.keys().find(|name| !known.contains(&name.as_str())) {
-        return Err(format!("unknown field {unknown:?}: expected key, value, headers, partition or timestamp"));
+        return Err(failure!("unknown field {unknown:?}: expected key, value, headers, partition or timestamp"));
     }
     let number = |name: &str| match object.get(name) {
         None | Some(Value::Null) => Ok(None),
-        Some(value) => value.as_i64().map(Some).ok_or_else(|| format!("{name} must be an integer, not {value}")),
+        Some(value) => value.as_i64().map(Some).ok_or_else(|| failure!("{name} must be an integer, not {value}")),
     };
     let in_range =
-        |partition: i64| i32::try_from(partition).map_err(|_| format!("partition {partition} is out of range"));
+        |partition: i64| i32::try_from(partition).map_err(|_| failure!("partition {partition} is out of range"));
     let partition = number("partition")?.map(in_range).transpose()?;
     let timestamp_ms = number("timestamp")?.unwrap_or_else(now_ms);
     let (mut key, mut value, mut headers) = (None, None, Vec::new());
@@ -44,7 +45,7 @@ pub(super) fn parse_line(line: &str) -> Result<Parsed, String> {
                     headers.push((text(name)?, bytes_of(&value)?));
                 }
             }
-            "headers" if written != "null" => return Err(format!("headers must be an object, not {written}")),
+            "headers" if written != "null" => return Err(failure!("headers must be an object, not {written}")),
             _ => {}
         }
     }
@@ -52,13 +53,13 @@ pub(super) fn parse_line(line: &str) -> Result<Parsed, String> {
 }
 
 /// Returns what a text in quotes says.
-fn text(written: &str) -> Result<String, String> {
-    serde_json::from_str(written).map_err(|e| e.to_string())
+fn text(written: &str) -> Result<String, Error> {
+    serde_json::from_str(written).map_err(|e| failure!("{e}"))
 }
 
 /// Returns the bytes that a value stands for: those of a text, those that `coreline consume` prints as `{"hex": "…"}`, or the
 /// value as it is written. `null` stands for no bytes.
-fn bytes_of(written: &str) -> Result<Option<Bytes>, String> {
+fn bytes_of(written: &str) -> Result<Option<Bytes>, Error> {
     if written == "null" {
         return Ok(None);
     }
@@ -99,7 +100,7 @@ mod tests {
             (r#"["k","v",null,0,0,0]"#, "expected a JSON object"),
         ] {
             let error = parse_line(line).expect_err(line);
-            assert!(error.contains(expected), "{line}: {error}");
+            assert!(error.message().contains(expected), "{line}: {error}");
         }
     }
 

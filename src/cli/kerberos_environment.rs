@@ -2,6 +2,7 @@
 //! `ticketCache` in `sasl.jaas.config` name must be there, too: a login with another key would surprise everybody.
 
 use coreline_config::BrokerConfig;
+use coreline_formats::{Error, failure};
 use coreline_security::settings::{ClientLogin, KerberosService, KerberosVariable};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -11,7 +12,7 @@ use std::path::PathBuf;
 /// # Errors
 /// Names the variables that are missing or different.
 #[cfg(feature = "uring")]
-pub(super) fn check_node(config: &BrokerConfig) -> Result<(), String> {
+pub(super) fn check_node(config: &BrokerConfig) -> Result<(), Error> {
     check(of_node(config), of_process)
 }
 
@@ -19,7 +20,7 @@ pub(super) fn check_node(config: &BrokerConfig) -> Result<(), String> {
 ///
 /// # Errors
 /// Names the variables that are missing or different.
-pub(super) fn check_client(login: &ClientLogin) -> Result<(), String> {
+pub(super) fn check_client(login: &ClientLogin) -> Result<(), Error> {
     check(of_client(login), of_process)
 }
 
@@ -48,14 +49,14 @@ fn path(name: &str) -> &str {
     name.strip_prefix("FILE:").unwrap_or(name)
 }
 
-fn check(wanted: Vec<KerberosVariable>, find: impl Fn(&str) -> Option<String>) -> Result<(), String> {
+fn check(wanted: Vec<KerberosVariable>, find: impl Fn(&str) -> Option<String>) -> Result<(), Error> {
     let is_missing = |(name, value): &KerberosVariable| find(name).is_none_or(|found| path(&found) != path(value));
     let missing = wanted.into_iter().filter(is_missing).map(|(name, value)| format!("{name}={value}"));
     let missing: Vec<String> = missing.collect::<BTreeSet<_>>().into_iter().collect();
     if missing.is_empty() {
         return Ok(());
     }
-    Err(format!(
+    Err(failure!(
         "sasl.jaas.config: the Kerberos library reads keyTab and ticketCache only from the environment, which holds \
          one of each: set {}, in the shell or with Environment= in the systemd unit",
         missing.join(" ")
@@ -106,7 +107,9 @@ mod tests {
             let checked = check(of_node(&config), find);
             match expected {
                 None => assert_eq!(checked, Ok(()), "{environment:?}"),
-                Some(line) => assert!(checked.as_ref().is_err_and(|error| error.contains(line)), "{checked:?}"),
+                Some(line) => {
+                    assert!(checked.as_ref().is_err_and(|error| error.message().contains(line)), "{checked:?}")
+                }
             }
         }
     }

@@ -12,6 +12,7 @@ use coreline_connection::Client;
 use coreline_formats::protocol::describe_latency::{
     DescribeLatencyRequest, DescribeLatencyResponse, FlushRow, LatencyRow, SlowRow,
 };
+use coreline_formats::{Error, failure};
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::io::IsTerminal;
@@ -49,7 +50,7 @@ pub(crate) struct LatencyArgs {
 ///
 /// # Errors
 /// Returns a message for the user if the broker cannot be reached or returns an error.
-pub(crate) fn run(args: &LatencyArgs) -> Result<String, String> {
+pub(crate) fn run(args: &LatencyArgs) -> Result<String, Error> {
     let mut client = args.common.connect(TIMEOUT)?;
     if args.common.json {
         return Ok(format!("{}\n", to_json(&fetch_latencies(&mut client, args)?)));
@@ -63,11 +64,11 @@ pub(crate) fn run(args: &LatencyArgs) -> Result<String, String> {
     Ok(String::new())
 }
 
-fn fetch_latencies(client: &mut Client, args: &LatencyArgs) -> Result<DescribeLatencyResponse, String> {
+fn fetch_latencies(client: &mut Client, args: &LatencyArgs) -> Result<DescribeLatencyResponse, Error> {
     let LatencyArgs { since_start, by_shard, slowest, .. } = *args;
     let request = DescribeLatencyRequest { since_start, by_shard, slowest: i32::from(slowest) };
     match call_coreline(client, &request)? {
-        DescribeLatencyResponse { shards: 0, .. } => Err(format!(
+        DescribeLatencyResponse { shards: 0, .. } => Err(failure!(
             "{}: cluster authorization failed: the Describe permission on the cluster is required",
             client.address()
         )),

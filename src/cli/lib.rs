@@ -35,7 +35,6 @@ mod discard;
 mod disk;
 mod disk_locality;
 mod dry_run;
-mod failure;
 mod feature;
 mod file_modes;
 mod group;
@@ -96,6 +95,7 @@ use client_security::ConfigArgs;
 use coreline_client::ClusterAccess;
 use coreline_client::in_words::printable;
 use coreline_connection::{Client, ConnectOptions};
+use coreline_formats::Error;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -128,17 +128,17 @@ struct CommonArgs {
 
 impl CommonArgs {
     /// Returns the settings of all connections, see [`ConfigArgs::options`].
-    fn options(&self, timeout: Duration) -> Result<ConnectOptions, String> {
+    fn options(&self, timeout: Duration) -> Result<ConnectOptions, Error> {
         self.config.options(timeout)
     }
 
     /// Connects to the first broker that responds.
-    fn connect(&self, timeout: Duration) -> Result<Client, String> {
+    fn connect(&self, timeout: Duration) -> Result<Client, Error> {
         Ok(Client::connect(&self.bootstrap_server, self.options(timeout)?)?)
     }
 
     /// Returns the brokers to ask first, with the settings of all connections.
-    fn access(&self, timeout: Duration) -> Result<ClusterAccess, String> {
+    fn access(&self, timeout: Duration) -> Result<ClusterAccess, Error> {
         Ok(ClusterAccess { servers: self.bootstrap_server.clone(), options: self.options(timeout)? })
     }
 }
@@ -326,19 +326,19 @@ fn run(command: Command) -> ExitCode {
 
 /// Prints the output of a command, or why it has failed. With `false` beside the output, the exit code is 1, too: the
 /// output tells of a problem.
-fn finish(done: Result<(String, bool), String>) -> ExitCode {
+fn finish(done: Result<(String, bool), Error>) -> ExitCode {
     match done.and_then(|(text, is_good)| terminal::print(&text).map(|()| is_good)) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(problem) => {
-            print_error(&problem);
+            print_error(problem.message());
             ExitCode::FAILURE
         }
     }
 }
 
 /// Prints the output of a command, and then the problems that it has found. The exit code is 1 if there are any.
-fn finish_with_problems(done: Result<(String, Vec<String>), String>) -> ExitCode {
+fn finish_with_problems(done: Result<(String, Vec<String>), Error>) -> ExitCode {
     let problems = done.as_ref().map(|(_, problems)| problems.clone()).unwrap_or_default();
     let code = finish(done.map(|(text, _)| (text, problems.is_empty())));
     problems.iter().for_each(|problem| print_error(&printable(problem)));

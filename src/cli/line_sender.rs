@@ -5,6 +5,7 @@ use crate::text_input::{Lines, LoneCr};
 use coreline_client::in_words::counted;
 use coreline_client::record_sender::{LineError, Sender};
 use coreline_connection::NewRecord;
+use coreline_formats::{Error, failure};
 use coreline_shards::signals;
 use std::io::{BufReader, IsTerminal};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
@@ -66,11 +67,11 @@ pub(super) fn send_lines(
     sender: &mut Sender,
     linger: Duration,
     lone_cr: LoneCr,
-    mut parse: impl FnMut(u64, &[u8]) -> Result<Option<Parsed>, String>,
+    mut parse: impl FnMut(u64, &[u8]) -> Result<Option<Parsed>, Error>,
     prompt: impl Fn(),
-) -> Result<(), String> {
+) -> Result<(), Error> {
     // `send_all` looks for the first signal. The second one ends the process at once.
-    signals::on_terminate(|| {}).map_err(|cause| format!("failed to install signal handlers: {cause}"))?;
+    signals::on_terminate(|| {}).map_err(|cause| failure!("failed to install signal handlers: {cause}"))?;
     let mut done = send_all(sender, linger, lone_cr, &mut parse, prompt);
     while let Err(LineError { line, is_disconnected: false, .. }) = done {
         match sender.flush_before(line) {
@@ -79,7 +80,7 @@ pub(super) fn send_lines(
             earlier => done = earlier,
         }
     }
-    let done = done.map_err(|error| describe(&error, sender.sent, sender.last_line));
+    let done = done.map_err(|error| Error::from(describe(&error, sender.sent, sender.last_line)));
     if signals::is_stop_asked() {
         if let Err(why) = &done {
             note(why);
@@ -109,7 +110,7 @@ fn send_all(
     sender: &mut Sender,
     linger: Duration,
     lone_cr: LoneCr,
-    parse: &mut impl FnMut(u64, &[u8]) -> Result<Option<Parsed>, String>,
+    parse: &mut impl FnMut(u64, &[u8]) -> Result<Option<Parsed>, Error>,
     prompt: impl Fn(),
 ) -> Result<(), LineError> {
     let at = |line, why| LineError { line, why, is_disconnected: false };
@@ -129,7 +130,9 @@ fn send_all(
                 let Block { text, lines } = block.map_err(|cause| at(number + 1, format!("read failed: {cause}")))?;
                 for line in lines.into_iter().take_while(|_| !signals::is_stop_asked()) {
                     number += 1;
-                    if let Some((partition, record)) = parse(number, &text[line]).map_err(|why| at(number, why))? {
+                    if let Some((partition, record)) =
+                        parse(number, &text[line]).map_err(|why| at(number, why.into_message()))?
+                    {
                         sender.add(number, partition, record)?;
                     }
                     prompt();

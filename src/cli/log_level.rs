@@ -6,7 +6,8 @@ use crate::dry_run::DryRun;
 use coreline_broker::diagnostics::{LOG_LEVELS, ROOT_LOGGER};
 use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_client::settings::{Kind, key_and_value};
-use coreline_client::{Admin, error_reason};
+use coreline_client::{Admin, refused_with_reason};
+use coreline_formats::Error;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
@@ -35,11 +36,11 @@ pub(crate) struct LogLevelArgs {
     dry_run: DryRun,
 }
 
-fn parse_change(text: &str) -> Result<(String, String), String> {
+fn parse_change(text: &str) -> Result<(String, String), Error> {
     let (logger, level) = text.split_once('=').unwrap_or((ROOT_LOGGER, text));
     let level = level.trim().to_uppercase();
     if !LOG_LEVELS.contains(&level.as_str()) {
-        return Err("expected LEVEL or LOGGER=LEVEL, with the level off, error, warn, info, debug or trace".to_owned());
+        return Err("expected LEVEL or LOGGER=LEVEL, with the level off, error, warn, info, debug or trace".into());
     }
     Ok((logger.trim().to_owned(), level))
 }
@@ -52,14 +53,14 @@ pub(crate) fn run(args: &LogLevelArgs) -> ExitCode {
     let nodes = args.common.access(TIMEOUT).and_then(|access| brokers(&access, &args.broker));
     crate::finish_with_problems(nodes.map(|mut nodes| {
         let results = on_each(&mut nodes, |node| change_and_describe(node, args));
-        let results: Vec<(i32, Result<Levels, String>)> = nodes.iter().map(|node| node.id).zip(results).collect();
+        let results: Vec<(i32, Result<Levels, Error>)> = nodes.iter().map(|node| node.id).zip(results).collect();
         let problems =
             results.iter().filter_map(|(id, result)| Some(format!("broker {id}: {}", result.as_ref().err()?)));
         (if args.common.json { to_json(&results) } else { to_text(&results) }, problems.collect())
     }))
 }
 
-fn change_and_describe(node: &mut NodeClient, args: &LogLevelArgs) -> Result<Levels, String> {
+fn change_and_describe(node: &mut NodeClient, args: &LogLevelArgs) -> Result<Levels, Error> {
     let (name, client) = (node.id.to_string(), node.client()?);
     if !args.levels.is_empty() || !args.reset.is_empty() {
         let set = args.levels.iter().map(|(logger, level)| (logger.as_str(), Some(level.as_str())));
@@ -67,14 +68,15 @@ fn change_and_describe(node: &mut NodeClient, args: &LogLevelArgs) -> Result<Lev
         if let Some(refused) =
             Admin::new(client).change_settings(Kind::BrokerLogger, &name, changes, args.dry_run.mode())?
         {
-            let why = error_reason(refused.error_code, refused.error_message.as_deref());
+            let why = refused_with_reason(refused.error_code, refused.error_message.as_deref());
             let resets_root = args.reset.iter().any(|logger| logger == ROOT_LOGGER);
-            return Err(if resets_root { format!("{why}; run `coreline log-level info` instead") } else { why });
+            let advice = if resets_root { "; run `coreline log-level info` instead" } else { "" };
+            return Err(why.reworded(|why| format!("{why}{advice}")));
         }
     }
     let found = Admin::new(client).describe_resource(Kind::BrokerLogger, &name)?;
     if found.error_code != 0 {
-        return Err(error_reason(found.error_code, found.error_message.as_deref()));
+        return Err(refused_with_reason(found.error_code, found.error_message.as_deref()));
     }
     let mut levels: Levels = found.configs.iter().map(key_and_value).collect();
     if args.dry_run.is_on {
@@ -86,14 +88,15 @@ fn change_and_describe(node: &mut NodeClient, args: &LogLevelArgs) -> Result<Lev
     Ok(levels)
 }
 
-fn to_json(results: &[(i32, Result<Levels, String>)]) -> String {
-    let objects =
-        results.iter().map(|(id, r)| json!({ "broker": id, "levels": r.as_ref().ok(), "error": r.as_ref().err() }));
+fn to_json(results: &[(i32, Result<Levels, Error>)]) -> String {
+    let objects = results.iter().map(|(id, result)| {
+        json!({ "broker": id, "levels": result.as_ref().ok(), "error": result.as_ref().err().map(Error::message) })
+    });
     format!("{}\n", objects.collect::<Value>())
 }
 
 /// Prints a row for each logger, and a column for each broker.
-fn to_text(results: &[(i32, Result<Levels, String>)]) -> String {
+fn to_text(results: &[(i32, Result<Levels, Error>)]) -> String {
     let known: Vec<(String, &Levels)> =
         results.iter().filter_map(|(id, result)| Some((format!("Broker {id}"), result.as_ref().ok()?))).collect();
     let loggers: BTreeSet<(bool, &String)> =

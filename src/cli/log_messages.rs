@@ -7,6 +7,7 @@ mod recent_lines;
 use coreline_broker::diagnostics::{LevelChange, Process, install_process};
 use coreline_client::in_words::printable;
 use coreline_config::BrokerConfig;
+use coreline_formats::Error;
 use levels::Levels;
 use recent_lines::{RecentLines, Tee};
 use std::ffi::OsStr;
@@ -44,7 +45,7 @@ impl Process for ThisProcess {
         self.levels().effective()
     }
 
-    fn set_log_levels(&self, changes: &[LevelChange]) -> Result<(), String> {
+    fn set_log_levels(&self, changes: &[LevelChange]) -> Result<(), Error> {
         let mut levels = self.levels();
         let changed = levels.clone().with(changes);
         let filter = EnvFilter::try_new(changed.filter()).map_err(|error| error.to_string())?;

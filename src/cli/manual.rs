@@ -3,6 +3,7 @@
 use super::command_tree::tree;
 use super::kafka;
 use clap_complete::Shell;
+use coreline_formats::{Error, failure};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -30,7 +31,7 @@ pub(crate) struct ManualArgs {
 ///
 /// # Errors
 /// A file or directory cannot be written.
-pub(crate) fn run(args: &ManualArgs) -> Result<String, String> {
+pub(crate) fn run(args: &ManualArgs) -> Result<String, Error> {
     write_pages(&args.directory.join(PAGES))?;
     for (shell, name) in COMPLETIONS {
         write_completion(shell, &args.directory.join(name))?;
@@ -39,8 +40,8 @@ pub(crate) fn run(args: &ManualArgs) -> Result<String, String> {
 }
 
 /// Writes a page for each command, and for each of Kafka's tools.
-fn write_pages(directory: &Path) -> Result<(), String> {
-    let failed = |cause: io::Error| format!("{}: {cause}", directory.display());
+fn write_pages(directory: &Path) -> Result<(), Error> {
+    let failed = |cause: io::Error| failure!("{}: {cause}", directory.display());
     std::fs::create_dir_all(directory).map_err(failed)?;
     for command in std::iter::once(tree()).chain(kafka::commands()) {
         clap_mangen::generate_to(command, directory).map_err(failed)?;
@@ -48,12 +49,12 @@ fn write_pages(directory: &Path) -> Result<(), String> {
     Ok(())
 }
 
-fn write_completion(shell: Shell, file: &Path) -> Result<(), String> {
+fn write_completion(shell: Shell, file: &Path) -> Result<(), Error> {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut tree(), "coreline", &mut script);
     let directory = file.parent().unwrap_or(file);
     let written = std::fs::create_dir_all(directory).and_then(|()| std::fs::write(file, script));
-    written.map_err(|cause| format!("{}: {cause}", file.display()))
+    written.map_err(|cause| failure!("{}: {cause}", file.display()))
 }
 
 #[cfg(test)]
@@ -75,6 +76,6 @@ mod tests {
             assert!(read(name).contains("bootstrap-server"), "{name}");
         }
         let file = ManualArgs { directory: args.directory.join(PAGES).join("coreline.1") };
-        assert!(run(&file).is_err_and(|problem| problem.contains("coreline.1")), "a file is no directory");
+        assert!(run(&file).is_err_and(|problem| problem.message().contains("coreline.1")), "a file is no directory");
     }
 }

@@ -3,9 +3,10 @@
 use super::CommonArgs;
 use crate::dry_run::{DryRun, check_not_internal};
 use coreline_client::in_words::{not_found, not_hosted};
-use coreline_client::{call_coreline, error_reason};
+use coreline_client::{call_coreline, refused_with_reason};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::move_partition::{MovePartitionRequest, MovePartitionResponse};
+use coreline_formats::{Error, failure};
 use serde_json::json;
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -53,7 +54,7 @@ enum Action {
 ///
 /// # Errors
 /// Returns a message for the user if the broker cannot be reached or returns an error.
-pub(crate) fn run(args: &PartitionArgs) -> Result<String, String> {
+pub(crate) fn run(args: &PartitionArgs) -> Result<String, Error> {
     let request = match &args.action {
         Action::Describe { topic, partition } => {
             MovePartitionRequest { topic: topic.clone(), partition: partition.unwrap_or(-1), to_core: -1 }
@@ -69,27 +70,29 @@ pub(crate) fn run(args: &PartitionArgs) -> Result<String, String> {
         let MovePartitionRequest { topic, partition, .. } = request;
         let topic = topic.unwrap_or_default();
         return Err(if partition < 0 {
-            not_hosted("topic", topic)
+            not_hosted("topic", topic).into()
         } else {
-            not_hosted("partition", format!("{topic}-{partition}"))
+            not_hosted("partition", format!("{topic}-{partition}")).into()
         });
     }
     // Also a refusal has the number of cores, unless a permission is missing.
     if let Action::Move { to_core, .. } = args.action
         && (1..=i32::from(to_core)).contains(&found.cores)
     {
-        return Err(format!("{}: the broker has cores 0 to {}", not_found("core", to_core), found.cores - 1));
+        return Err(failure!("{}: the broker has cores 0 to {}", not_found("core", to_core), found.cores - 1));
     }
     if found.error_code != 0 {
-        return Err(error_reason(found.error_code, found.error_message.as_deref()));
+        return Err(refused_with_reason(found.error_code, found.error_message.as_deref()));
     }
     let mut verb = "is";
     if let Action::Move { ref topic, partition, to_core, dry_run: DryRun { is_on: true } } = args.action {
         check_not_internal(topic)?;
-        let placed =
-            found.partitions.first_mut().ok_or_else(|| format!("{topic}-{partition} has no replica on this broker"))?;
+        let placed = found
+            .partitions
+            .first_mut()
+            .ok_or_else(|| failure!("{topic}-{partition} has no replica on this broker"))?;
         if placed.core == i32::from(to_core) {
-            return Err(format!("{topic}-{partition} is already on core {to_core}"));
+            return Err(failure!("{topic}-{partition} is already on core {to_core}"));
         }
         placed.core = to_core.into();
         verb = "would be";

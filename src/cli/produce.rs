@@ -14,6 +14,7 @@ use coreline_client::{Admin, now_ms};
 use coreline_connection::{Client, Compression, NewRecord};
 use coreline_formats::protocol::topic_name;
 use coreline_formats::text::decode;
+use coreline_formats::{Error, failure};
 use serde_json::json;
 use std::time::Duration;
 
@@ -104,10 +105,10 @@ pub(crate) struct ProduceArgs {
 /// # Errors
 /// Returns a message for the user if an argument or a line of the input is invalid, or if the broker cannot be reached
 /// or returns an error.
-pub(crate) fn run(args: &ProduceArgs) -> Result<String, String> {
+pub(crate) fn run(args: &ProduceArgs) -> Result<String, Error> {
     let headers = args.header.iter().map(|h| header(h)).collect::<Result<Vec<_>, _>>()?;
     if args.key_separator.as_deref() == Some("") {
-        return Err("--key-separator: expected at least one character".to_owned());
+        return Err("--key-separator: expected at least one character".into());
     }
     let options = options(args)?;
     if args.dry_run {
@@ -131,27 +132,27 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<String, String> {
 }
 
 /// Checks each line of the input, and counts the records.
-fn preview(args: &ProduceArgs, mut client: Client) -> Result<String, String> {
+fn preview(args: &ProduceArgs, mut client: Client) -> Result<String, Error> {
     let topic = &args.topic;
     let partitions = client.metadata(None)?.topics.get(topic).map(|found| found.leaders.len());
-    topic_name::check(topic).map_err(|why| format!("{topic}: {why}"))?;
+    topic_name::check(topic).map_err(|why| failure!("{topic}: {why}"))?;
     // A producer needs no permission to read the settings.
     let needs_keys = partitions.is_some()
         && Admin::new(&mut client).cleanup_policy(topic).is_ok_and(|policy| policy.contains("compact"));
     check_writable(client, topic)?;
     let mut lines = Lines::new(std::io::stdin().lock(), LINE_BYTES_MAX, LoneCr::EndsLineWithoutLf);
     let (mut number, mut records) = (0_u64, 0_u64);
-    while let Some(line) = lines.next().map_err(|cause| format!("standard input: {cause}"))? {
+    while let Some(line) = lines.next().map_err(|cause| failure!("standard input: {cause}"))? {
         number += 1;
-        let failed = |why: String| format!("line {number} of standard input: {why}");
+        let failed = |why: Error| why.about(format_args!("line {number} of standard input"));
         let Some((index, record)) = parse(args, &line).map_err(failed)? else { continue };
         if needs_keys && record.key.is_none() {
-            return Err(failed(format!("{topic} is compacted, so each record needs a key")));
+            return Err(failed(failure!("{topic} is compacted, so each record needs a key")));
         }
         if let (Some(index), Some(count)) = (index.or(args.partition), partitions)
             && !usize::try_from(index).is_ok_and(|index| index < count)
         {
-            return Err(failed(not_hosted("partition", format_args!("{topic}-{index}"))));
+            return Err(failed(not_hosted("partition", format_args!("{topic}-{index}")).into()));
         }
         records += 1;
     }
@@ -163,7 +164,7 @@ fn preview(args: &ProduceArgs, mut client: Client) -> Result<String, String> {
 }
 
 /// A flag takes precedence over the client settings, and those over the flag's default.
-fn options(args: &ProduceArgs) -> Result<SendOptions, String> {
+fn options(args: &ProduceArgs) -> Result<SendOptions, Error> {
     let mut config = args.common.config.read()?;
     let (of_acks, of_codec) = (config.take("acks"), config.take("compression.type"));
     let acks = acks(args.acks.as_deref().or(of_acks.as_deref()).unwrap_or("all"))?;
@@ -187,13 +188,13 @@ fn options(args: &ProduceArgs) -> Result<SendOptions, String> {
     config.finish(Part::Producer).map(|()| options)
 }
 
-fn header(text: &str) -> Result<(String, Option<Bytes>), String> {
-    let (name, value) = text.split_once('=').ok_or_else(|| format!("--header {text}: expected NAME=VALUE"))?;
+fn header(text: &str) -> Result<(String, Option<Bytes>), Error> {
+    let (name, value) = text.split_once('=').ok_or_else(|| failure!("--header {text}: expected NAME=VALUE"))?;
     Ok((name.to_owned(), Some(value.to_owned().into())))
 }
 
 /// Makes a record of a line; `None` for a blank line where a record needs more than a value.
-fn parse(args: &ProduceArgs, line: &[u8]) -> Result<Option<Parsed>, String> {
+fn parse(args: &ProduceArgs, line: &[u8]) -> Result<Option<Parsed>, Error> {
     let is_blank = line.trim_ascii().is_empty();
     let (key, value) = match (args.format, &args.key_separator) {
         (InputFormat::Json, _) if is_blank => return Ok(None),
@@ -205,7 +206,7 @@ fn parse(args: &ProduceArgs, line: &[u8]) -> Result<Option<Parsed>, String> {
         (InputFormat::Text, Some(separator)) => match split_once(line, separator.as_bytes()) {
             Some((key, value)) => (Some(Bytes::copy_from_slice(key)), value),
             None if is_blank => return Ok(None),
-            None => return Err(format!("expected the key separator {separator:?}")),
+            None => return Err(failure!("expected the key separator {separator:?}")),
         },
     };
     let value = Some(Bytes::copy_from_slice(value));
@@ -213,18 +214,18 @@ fn parse(args: &ProduceArgs, line: &[u8]) -> Result<Option<Parsed>, String> {
 }
 
 /// Returns the codec with this name in Kafka's settings.
-pub(crate) fn codec(name: &str) -> Result<Compression, String> {
-    let unknown = |_| format!("Unknown compression name: {name}; expected one of: none, gzip, snappy, lz4, zstd");
+pub(crate) fn codec(name: &str) -> Result<Compression, Error> {
+    let unknown = |_| failure!("Unknown compression name: {name}; expected one of: none, gzip, snappy, lz4, zstd");
     Codec::from_str(name, false).map(Compression::from).map_err(unknown)
 }
 
 /// Returns the value of Produce requests for a value of Kafka's setting `acks`.
-pub(crate) fn acks(text: &str) -> Result<i16, String> {
+pub(crate) fn acks(text: &str) -> Result<i16, Error> {
     match text {
         "all" | "-1" => Ok(-1),
         "0" => Ok(0),
         "1" => Ok(1),
-        other => Err(format!("Invalid value {other} for configuration acks: String must be one of: all, -1, 0, 1")),
+        other => Err(failure!("Invalid value {other} for configuration acks: String must be one of: all, -1, 0, 1")),
     }
 }
 
@@ -239,7 +240,7 @@ mod tests {
         args: ProduceArgs,
     }
 
-    fn parsed(flags: &str, line: &[u8]) -> Result<Option<Parsed>, String> {
+    fn parsed(flags: &str, line: &[u8]) -> Result<Option<Parsed>, Error> {
         let words = ["produce", "t"].into_iter().chain(flags.split_whitespace());
         parse(&Command::try_parse_from(words).expect("valid").args, line)
     }
@@ -252,7 +253,7 @@ mod tests {
         assert_eq!(value("-k :", b"  "), None);
         assert_eq!(value("-k :", b":"), Some(Some(Bytes::new())));
         assert_eq!(value("--format json", b" \t"), None);
-        assert!(parsed("-k :", b"no key").expect_err("no separator").contains("\":\""));
+        assert!(parsed("-k :", b"no key").expect_err("no separator").message().contains("\":\""));
     }
 
     #[test]
@@ -268,14 +269,14 @@ mod tests {
         assert_eq!(with("acks=1\ncompression.codec=lz4", &[]), Ok((1, Compression::Lz4)));
         assert_eq!(with("acks=1\ncompression.type=lz4", &["--acks", "0", "-z", "gzip"]), Ok((0, Compression::Gzip)));
         for refused in ["transactional.id=pay", "partitioner.ignore.keys=true", "enable.idempotence=true"] {
-            assert!(with(refused, &["--acks", "1"]).is_err_and(|why| why.starts_with(refused)), "{refused}");
+            assert!(with(refused, &["--acks", "1"]).is_err_and(|why| why.message().starts_with(refused)), "{refused}");
         }
     }
 
     #[test]
     fn only_json_must_be_text() {
         let line = b"{\"value\":\"\xe4\"}";
-        assert_eq!(parsed("--format json", line), Err("the text is not valid UTF-8: save it as UTF-8".to_owned()));
+        assert_eq!(parsed("--format json", line), Err("the text is not valid UTF-8: save it as UTF-8".into()));
         let (_, record) = parsed("", line).expect("valid").expect("a record");
         assert_eq!(record.value.as_deref(), Some(&line[..]));
     }

@@ -18,6 +18,7 @@ use coreline_client::in_words::not_found;
 use coreline_client::quorum::{NewVoter, Quorum, Replica, objection_to_voters, progress_in_words};
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
+use coreline_formats::{Error, failure};
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -69,7 +70,7 @@ enum Action {
 /// # Errors
 /// Returns a message for the user if the broker cannot be reached or refuses the change, or if a directory cannot be
 /// used.
-pub(crate) fn run(args: &QuorumArgs) -> Result<String, String> {
+pub(crate) fn run(args: &QuorumArgs) -> Result<String, Error> {
     let connect = || args.common.connect(TIMEOUT);
     let as_json = args.common.json;
     match &args.action {
@@ -96,9 +97,9 @@ pub(crate) fn run(args: &QuorumArgs) -> Result<String, String> {
             let quorum = Quorum::describe(&mut client)?;
             let voter = quorum.voters.iter().find(|voter| voter.id == *node);
             let voters = joined(quorum.voters.iter().map(|voter| voter.id), ", ");
-            let voter = voter.ok_or_else(|| format!("{}: the voters are {voters}", not_found("voter", node)))?;
+            let voter = voter.ok_or_else(|| failure!("{}: the voters are {voters}", not_found("voter", node)))?;
             if quorum.voters.len() == 1 {
-                return Err(format!("node {node} is the only voter: add another voter first"));
+                return Err(failure!("node {node} is the only voter: add another voter first"));
             }
             if !allow_two_voters {
                 refuse_two_voters(quorum.voters.len() - 1)?;
@@ -112,17 +113,17 @@ pub(crate) fn run(args: &QuorumArgs) -> Result<String, String> {
 }
 
 /// Refuses a change after which the quorum has 2 voters.
-pub(crate) fn refuse_two_voters(count_after: usize) -> Result<(), String> {
-    objection_to_voters(count_after).map_or(Ok(()), |why| Err(refusal(why, &["--allow-two-voters"])))
+pub(crate) fn refuse_two_voters(count_after: usize) -> Result<(), Error> {
+    objection_to_voters(count_after).map_or(Ok(()), |why| Err(refusal(why, &["--allow-two-voters"]).into()))
 }
 
 /// Refuses a controller that the active one would not add.
-fn check_new_voter(quorum: &Quorum, NewVoter { id, directory, .. }: &NewVoter) -> Result<(), String> {
+fn check_new_voter(quorum: &Quorum, NewVoter { id, directory, .. }: &NewVoter) -> Result<(), Error> {
     if quorum.voters.iter().any(|voter| voter.id == *id) {
-        return Err(format!("node {id} is already a voter"));
+        return Err(failure!("node {id} is already a voter"));
     }
     if !quorum.observers.iter().any(|node| (node.id, node.directory) == (*id, *directory)) {
-        return Err(format!("node {id} does not follow the quorum yet: start it first"));
+        return Err(failure!("node {id} does not follow the quorum yet: start it first"));
     }
     Ok(())
 }

@@ -8,6 +8,7 @@ use coreline_client::Admin;
 use coreline_client::in_words::not_found;
 use coreline_client::quotas::{CLIENT_ID, IP, QuotaFilter, USER, parse_key, parse_quota};
 use coreline_connection::Client;
+use coreline_formats::{Error, failure};
 use coreline_security::quota::QuotaKey;
 use kafka_protocol::messages::describe_client_quotas_response::EntryData;
 use serde_json::{Map, Value, json};
@@ -90,9 +91,9 @@ impl EntityArgs {
     }
 
     /// Returns the one entity that a change is about.
-    fn entity(&self) -> Result<QuotaFilter, String> {
+    fn entity(&self) -> Result<QuotaFilter, Error> {
         let missing = "name the entity with --user, --client-id or --ip, or with one of the --default flags";
-        Some(self.entities()).filter(|entity| !entity.types.is_empty()).ok_or_else(|| missing.to_owned())
+        Some(self.entities()).filter(|entity| !entity.types.is_empty()).ok_or_else(|| missing.into())
     }
 }
 
@@ -100,7 +101,7 @@ impl EntityArgs {
 ///
 /// # Errors
 /// Returns a message for the user if an argument is invalid, or if the broker cannot be reached or returns an error.
-pub(crate) fn run(args: &QuotaArgs) -> Result<String, String> {
+pub(crate) fn run(args: &QuotaArgs) -> Result<String, Error> {
     let connect = || args.common.connect(TIMEOUT);
     let (done, rows) = match &args.action {
         Action::List(filter) => {
@@ -123,16 +124,19 @@ pub(crate) fn run(args: &QuotaArgs) -> Result<String, String> {
     Ok(if args.common.json { to_json(&rows) } else { format!("{done}{}", to_text(&rows)) })
 }
 
-fn delete(client: &mut Client, entity: &QuotaFilter, keys: &[QuotaKey], dry_run: DryRun) -> Result<Quotas, String> {
+fn delete(client: &mut Client, entity: &QuotaFilter, keys: &[QuotaKey], dry_run: DryRun) -> Result<Quotas, Error> {
     let mut values: Vec<_> =
         Admin::new(client).quotas_of(entity, true)?.iter().flat_map(|entry| Quotas::described(entry).values).collect();
     if let Some(key) = keys.iter().find(|key| values.iter().all(|(known, _)| known != key.name())) {
-        return Err(not_found("quota", key.name()) + " for this entity; 'coreline quota list' shows all quotas");
+        return Err(failure!(
+            "{} for this entity; 'coreline quota list' shows all quotas",
+            not_found("quota", key.name())
+        ));
     }
     values.retain(|(known, _)| keys.is_empty() || keys.iter().any(|key| key.name() == known));
     if values.is_empty() {
         let names = joined(entity.names.iter().map(|name| if name.is_empty() { "(default)" } else { name }), ", ");
-        return Err(not_found("quota entity", names) + "; 'coreline quota list' shows all quotas");
+        return Err(failure!("{}; 'coreline quota list' shows all quotas", not_found("quota entity", names)));
     }
     let delete: Vec<String> = values.iter().map(|(key, _)| key.clone()).collect();
     Admin::new(client).set_and_delete_quotas(entity, &BTreeMap::new(), &delete, dry_run.mode())?;

@@ -18,6 +18,7 @@ use coreline_cluster::controller::replica_placement::Candidate;
 use coreline_connection::Client;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::balance::Scope;
+use coreline_formats::{Error, failure};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -92,23 +93,23 @@ struct StartArgs {
     dry_run: DryRun,
 }
 
-fn parse_throttle(text: &str) -> Result<u64, String> {
+fn parse_throttle(text: &str) -> Result<u64, Error> {
     let refusal = "a rate of 0 would stop the copies: expected at least 1, or leave the flag out for no limit";
-    Some(size(text)?).filter(|rate| *rate > 0).ok_or_else(|| refusal.to_owned())
+    Some(size(text)?).filter(|rate| *rate > 0).ok_or_else(|| refusal.into())
 }
 
-fn parse_move(text: &str) -> Result<(TopicPartition, Vec<i32>), String> {
+fn parse_move(text: &str) -> Result<(TopicPartition, Vec<i32>), Error> {
     let parse = || {
         let (partition, ids) = text.split_once('=')?;
         let (topic, index) = partition.rsplit_once('-')?;
         let ids = ids.split(',').map(|id| id.trim().parse().ok()).collect::<Option<_>>()?;
         Some(((topic.to_owned(), index.parse().ok()?), ids))
     };
-    parse().ok_or_else(|| "expected a partition and its replicas, such as orders-0=1,2,3".to_owned())
+    parse().ok_or_else(|| "expected a partition and its replicas, such as orders-0=1,2,3".into())
 }
 
 /// Runs the command. Returns its output.
-pub(crate) fn run(args: &ReassignmentArgs) -> Result<String, String> {
+pub(crate) fn run(args: &ReassignmentArgs) -> Result<String, Error> {
     let (options, as_json) = (args.common.options(TIMEOUT)?, args.common.json);
     let client = &mut Client::connect(&args.common.bootstrap_server, &options)?;
     let (brokers, mut going_on) = (Brokers::ask(client, options, note)?, Admin::new(client).reassignments()?);
@@ -128,8 +129,10 @@ pub(crate) fn run(args: &ReassignmentArgs) -> Result<String, String> {
             replicas_of(client, std::slice::from_ref(topic))?;
             going_on.retain(|(name, index), _| name == topic && (partitions.is_empty() || partitions.contains(index)));
             if going_on.is_empty() {
-                return Err(not_found("a reassignment of topic", topic)
-                    + "; 'coreline reassignment list' shows those in progress");
+                return Err(failure!(
+                    "{}; 'coreline reassignment list' shows those in progress",
+                    not_found("a reassignment of topic", topic)
+                ));
             }
             dry_run.or_else(|| send(client, &going_on.keys().map(|at| (at.clone(), None)).collect()))?;
             let next = if as_json { "" } else { "A throttle stays until you run 'coreline reassignment finish'.\n" };
@@ -139,7 +142,7 @@ pub(crate) fn run(args: &ReassignmentArgs) -> Result<String, String> {
             let replicas = replicas_of(client, topics)?;
             // The rates are settings of the brokers, which all reassignments share.
             if !going_on.is_empty() {
-                return Err(format!(
+                return Err(failure!(
                     "{} in progress: see 'coreline reassignment list'",
                     counted(going_on.len(), "reassignment")
                 ));
@@ -156,25 +159,25 @@ pub(crate) fn run(args: &ReassignmentArgs) -> Result<String, String> {
 }
 
 /// Returns the replicas of all partitions of these topics, which must exist.
-fn replicas_of(client: &mut Client, topics: &[String]) -> Result<Replicas, String> {
+fn replicas_of(client: &mut Client, topics: &[String]) -> Result<Replicas, Error> {
     let found = Admin::new(client).replicas_of_topics(&topics.iter().map(String::as_str).collect())?;
     match topics.iter().find(|topic| !found.contains_key(&((*topic).clone(), 0))) {
-        Some(topic) => Err(not_hosted("topic", topic)),
+        Some(topic) => Err(not_hosted("topic", topic).into()),
         None => Ok(found),
     }
 }
 
-fn check_running<'a>(brokers: &Brokers, mut ids: impl Iterator<Item = &'a i32>) -> Result<(), String> {
+fn check_running<'a>(brokers: &Brokers, mut ids: impl Iterator<Item = &'a i32>) -> Result<(), Error> {
     match ids.find(|id| brokers.ids().all(|known| known != **id)) {
-        Some(id) => Err(not_found("broker", id) + ", or is not running"),
+        Some(id) => Err(failure!("{}, or is not running", not_found("broker", id))),
         None => Ok(()),
     }
 }
 
-fn send(client: &mut Client, wanted: &BTreeMap<TopicPartition, Option<Vec<i32>>>) -> Result<(), String> {
+fn send(client: &mut Client, wanted: &BTreeMap<TopicPartition, Option<Vec<i32>>>) -> Result<(), Error> {
     let refused: Vec<String> =
         Admin::new(client).reassign(wanted, true)?.iter().map(|(at, why)| format!("{}: {why}", in_words(at))).collect();
-    if refused.is_empty() { Ok(()) } else { Err(refused.join("; ")) }
+    if refused.is_empty() { Ok(()) } else { Err(refused.join("; ").into()) }
 }
 
 fn start(
@@ -183,16 +186,16 @@ fn start(
     going_on: &Reassignments,
     args: &StartArgs,
     as_json: bool,
-) -> Result<String, String> {
+) -> Result<String, Error> {
     let plan = match &args.file {
-        Some(file) => Plan::parse(&read_file(file)?).map_err(|why| format!("{}: {why}", file.display()))?,
+        Some(file) => Plan::parse(&read_file(file)?).map_err(|why| why.about(file.display()))?,
         None => Plan { partitions: args.moves.clone(), ..Plan::default() },
     };
     plan.check()?;
     let wanted = plan.replicas();
     let now = Admin::new(client).replicas_of_topics(&wanted.keys().map(|(topic, _)| topic.as_str()).collect())?;
     if let Some(missing) = wanted.keys().find(|at| !now.contains_key(*at)) {
-        return Err(not_hosted("partition", in_words(missing)));
+        return Err(not_hosted("partition", in_words(missing)).into());
     }
     // A replica that stays may be down.
     let now_on = &now;
@@ -213,7 +216,7 @@ fn start(
         send(client, &wanted.iter().map(|(at, ids)| (at.clone(), Some(ids.clone()))).collect())?;
         if let Some((at, id)) = directories::begin_moves(brokers, plan.directories, REPLICA_WITHIN, |_, _| {})?.first()
         {
-            return Err(format!(
+            return Err(failure!(
                 "the reassignments have started, but broker {id} has no replica of {} yet: repeat the command",
                 in_words(at)
             ));

@@ -7,12 +7,13 @@ use coreline_client::acls::acls_of;
 use coreline_client::groups::TopicPartition;
 use coreline_client::in_words::counted;
 use coreline_client::leaders::Leaders;
-use coreline_client::{Admin, ClusterAccess, Trouble, error_reason, grouped, now_ms};
+use coreline_client::{Admin, ClusterAccess, error_reason, grouped, now_ms};
 use coreline_config::Source;
 use coreline_config::deletion::{PROTECTION, is_protected, protected_message};
 use coreline_config::retention::{Changes, Cut, KEYS, Log, Sources, decides};
 use coreline_connection::{Client, OffsetSpec};
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::{Error, failure};
 use coreline_security::acl_binding::{PatternKind, ResourceKind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -37,7 +38,7 @@ pub(crate) fn cuts(
     client: &mut Client,
     mut of_topics: BTreeMap<String, Changes>,
     of_brokers: (Source, &Changes),
-) -> Result<BTreeMap<String, Cut>, String> {
+) -> Result<BTreeMap<String, Cut>, Error> {
     let matters = |changes: &Changes| changes.keys().any(|key| decides(key));
     let reaches_all = matters(of_brokers.1);
     if reaches_all {
@@ -59,10 +60,10 @@ pub(crate) fn cuts(
 /// Returns false if the cluster can have topics that the user may not describe, and that [`cuts`] therefore misses.
 ///
 /// Metadata refuses such a name whether or not it has a topic. Names that match the same ACLs fare alike, so one of each kind is tried.
-pub(crate) fn sees_all_topics(client: &mut Client) -> Result<bool, String> {
+pub(crate) fn sees_all_topics(client: &mut Client) -> Result<bool, Error> {
     let all = match Admin::new(client).describe_acls(&BTreeSet::new(), error_reason) {
-        Err(Trouble::Refused(code, _)) if code == ErrorCode::SecurityDisabled.code() => return Ok(true),
-        Err(Trouble::Refused(code, _)) if code == ErrorCode::ClusterAuthorizationFailed.code() => return Ok(false),
+        Err(error) if error.has_code(ErrorCode::SecurityDisabled) => return Ok(true),
+        Err(error) if error.has_code(ErrorCode::ClusterAuthorizationFailed) => return Ok(false),
         all => all?,
     };
     // No topic has a tilde, so such a name matches only prefixes and the wildcard.
@@ -76,7 +77,7 @@ pub(crate) fn sees_all_topics(client: &mut Client) -> Result<bool, String> {
 }
 
 /// Asks the leaders how many records the cuts put at risk.
-pub(crate) fn count(access: &ClusterAccess, cuts: &BTreeMap<String, Cut>) -> Result<Losses, String> {
+pub(crate) fn count(access: &ClusterAccess, cuts: &BTreeMap<String, Cut>) -> Result<Losses, Error> {
     if cuts.is_empty() {
         return Ok(Losses::new());
     }
@@ -102,7 +103,7 @@ pub(crate) fn count(access: &ClusterAccess, cuts: &BTreeMap<String, Cut>) -> Res
 }
 
 /// Refuses losses unless they are accepted, and then prints them.
-pub(crate) fn check_accepted(client: &mut Client, losses: &Losses, is_accepted: bool) -> Result<(), String> {
+pub(crate) fn check_accepted(client: &mut Client, losses: &Losses, is_accepted: bool) -> Result<(), Error> {
     if losses.is_empty() {
         return Ok(());
     }
@@ -119,10 +120,10 @@ pub(crate) fn check_accepted(client: &mut Client, losses: &Losses, is_accepted: 
         }
     })?;
     if let Some(why) = protected {
-        return Err(format!("{what}; nothing was changed. {why}"));
+        return Err(failure!("{what}; nothing was changed. {why}"));
     }
     if !is_accepted {
-        return Err(refusal(&what, &["--accept-loss"]));
+        return Err(refusal(&what, &["--accept-loss"]).into());
     }
     note(format_args!("WARNING: {what}."));
     Ok(())
@@ -131,7 +132,7 @@ pub(crate) fn check_accepted(client: &mut Client, losses: &Losses, is_accepted: 
 type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// Returns the partitions of topics, and the log start offsets of those whose leaders respond.
-fn log_starts(leaders: &mut Leaders, names: &[&str]) -> Result<(Vec<TopicPartition>, Offsets), String> {
+fn log_starts(leaders: &mut Leaders, names: &[&str]) -> Result<(Vec<TopicPartition>, Offsets), Error> {
     let mut attempt = 1;
     loop {
         let topics = leaders.refresh(Some(names))?.topics.iter();
@@ -139,7 +140,7 @@ fn log_starts(leaders: &mut Leaders, names: &[&str]) -> Result<(Vec<TopicPartiti
             .flat_map(|(name, topic)| (0..).zip(&topic.leaders).map(|(index, _)| (name.clone(), index)))
             .collect();
         let starts = leaders.offsets(&partitions, OffsetSpec::Earliest, false);
-        let may_pass = starts.partitions.values().any(|start| matches!(start, Err(Trouble::Passing(_))));
+        let may_pass = starts.partitions.values().any(|start| start.as_ref().is_err_and(Error::is_transient));
         if !may_pass || starts.unanswered.is_some() || attempt == ATTEMPTS {
             return Ok((partitions, starts.known()));
         }

@@ -6,6 +6,7 @@ use coreline_client::group_reader::GroupReader;
 use coreline_client::groups::share_reader::ShareReader;
 use coreline_client::record_reader::Reader;
 use coreline_formats::protocol::share::AcknowledgeType;
+use coreline_formats::{Error, failure};
 use std::io::{ErrorKind, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,7 +28,7 @@ pub(super) enum Source {
 impl Source {
     /// Fetches the next records. Waits up to `wait` for the first byte. A share group acquires only the `wanted` number: each
     /// record that it releases has used up one of its deliveries.
-    fn poll(&mut self, wait: Duration, wanted: u64) -> Result<Vec<Fetched>, String> {
+    fn poll(&mut self, wait: Duration, wanted: u64) -> Result<Vec<Fetched>, Error> {
         match self {
             Self::Partitions(reader) => reader.poll(wait),
             Self::Group(reader) => reader.poll(wait),
@@ -65,7 +66,7 @@ impl Source {
     }
 
     /// Commits what was processed, if this is a group.
-    fn close(&mut self) -> Result<(), String> {
+    fn close(&mut self) -> Result<(), Error> {
         match self {
             Self::Partitions(_) => Ok(()),
             Self::Group(reader) => reader.close(),
@@ -101,11 +102,11 @@ impl Stop {
     }
 
     /// Waits for signals, too.
-    pub(super) fn on_signals_and_closed_output() -> Result<Self, String> {
+    pub(super) fn on_signals_and_closed_output() -> Result<Self, Error> {
         let stop = Self::on_closed_output();
         let signal = Arc::clone(&stop.0);
         coreline_shards::signals::on_terminate(move || signal.store(true, Ordering::Relaxed))
-            .map_err(|e| format!("failed to install signal handlers: {e}"))?;
+            .map_err(|e| failure!("failed to install signal handlers: {e}"))?;
         Ok(stop)
     }
 
@@ -126,7 +127,7 @@ pub(super) fn print_records(
     stop: &Stop,
     write: WriteRecord<'_>,
     count: &mut u64,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let mut out = std::io::BufWriter::with_capacity(OUTPUT_BYTES, std::io::stdout().lock());
     let printed = print_until_stopped(source, limits, stop, &mut out, write, count);
     let closed = source.close();
@@ -140,7 +141,7 @@ fn print_until_stopped(
     out: &mut dyn Write,
     write: WriteRecord<'_>,
     count: &mut u64,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let max = limits.records.unwrap_or(u64::MAX);
     let mut last = Instant::now();
     while *count < max && !stop.is_asked() && !(limits.at_end && source.at_end()) {
@@ -150,15 +151,15 @@ fn print_until_stopped(
         }
         let parts = source.poll(WAIT.min(left.unwrap_or(WAIT)), max - *count)?;
         if limits.outage.is_some_and(|longest| source.outage() > longest) {
-            return Err(format!("a broker has not responded for {} seconds", source.outage().as_secs()));
+            return Err(failure!("a broker has not responded for {} seconds", source.outage().as_secs()));
         }
         let before = *count;
         let written = write_parts(&parts, max, out, write, count).and_then(|printed| out.flush().map(|()| printed));
         match written {
             Ok(printed) => parts.iter().zip(printed).for_each(|(part, count)| source.processed(part, count)),
             Err(e) if e.kind() == ErrorKind::BrokenPipe => return Ok(()),
-            Err(e) if e.kind() == ErrorKind::InvalidData => return Err(e.to_string()),
-            Err(e) => return Err(format!("failed to write to standard output: {e}")),
+            Err(e) if e.kind() == ErrorKind::InvalidData => return Err(failure!("{e}")),
+            Err(e) => return Err(failure!("failed to write to standard output: {e}")),
         }
         if *count > before {
             last = Instant::now();

@@ -4,6 +4,7 @@ use super::client_security::ConfigArgs;
 use crate::refusal::refusal;
 use coreline_client::ClusterAccess;
 use coreline_formats::log::schema_ids::KnownSchemas;
+use coreline_formats::{Error, failure};
 use coreline_shards::signals;
 use coreline_web::registry::{RegistrySite, SharedRegistry};
 use coreline_web::server::Server;
@@ -37,22 +38,18 @@ pub(crate) struct RegistryArgs {
 }
 
 /// Returns the host and the port.
-fn parse_listener(text: &str) -> Result<String, String> {
+fn parse_listener(text: &str) -> Result<String, Error> {
     if text.starts_with("https://") {
-        return Err("expected http://HOST:PORT; for HTTPS, use a reverse proxy that terminates TLS".to_owned());
+        return Err("expected http://HOST:PORT; for HTTPS, use a reverse proxy that terminates TLS".into());
     }
     let address = text.strip_prefix("http://").unwrap_or(text);
     let address = address.strip_suffix('/').unwrap_or(address);
     let is_address = address.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-    if is_address && !address.contains('/') {
-        Ok(address.to_owned())
-    } else {
-        Err("expected http://HOST:PORT".to_owned())
-    }
+    if is_address && !address.contains('/') { Ok(address.to_owned()) } else { Err("expected http://HOST:PORT".into()) }
 }
 
 /// Refuses to pass the permissions of its own login on to the network.
-fn check_exposure(args: &RegistryArgs, is_local: bool, is_secured: bool) -> Result<(), String> {
+fn check_exposure(args: &RegistryArgs, is_local: bool, is_secured: bool) -> Result<(), Error> {
     if is_local {
         return Ok(());
     }
@@ -60,7 +57,7 @@ fn check_exposure(args: &RegistryArgs, is_local: bool, is_secured: bool) -> Resu
     let exposure =
         format!("authentication is off: any client that can reach {address} can read, change and delete all schemas");
     if is_secured && !args.accept_exposure {
-        return Err(refusal(&exposure, &["--accept-exposure"]));
+        return Err(refusal(&exposure, &["--accept-exposure"]).into());
     }
     tracing::warn!("{exposure}");
     Ok(())
@@ -70,9 +67,9 @@ fn check_exposure(args: &RegistryArgs, is_local: bool, is_secured: bool) -> Resu
 ///
 /// # Errors
 /// Returns a message for the user if no broker answers, or if the address cannot be used.
-pub(crate) fn run(args: &RegistryArgs) -> Result<String, String> {
+pub(crate) fn run(args: &RegistryArgs) -> Result<String, Error> {
     let access = ClusterAccess { servers: args.bootstrap_server.clone(), options: args.config.options(TIMEOUT)? };
-    let refused = |cause: std::io::Error| format!("--listener {}: {cause}", args.listener);
+    let refused = |cause: std::io::Error| failure!("--listener {}: {cause}", args.listener);
     let addresses: Vec<SocketAddr> = args.listener.to_socket_addrs().map_err(refused)?.collect();
     let is_local = addresses.iter().all(|address| address.ip().is_loopback());
     let security = &access.options.security;
@@ -86,8 +83,8 @@ pub(crate) fn run(args: &RegistryArgs) -> Result<String, String> {
     signals::on_terminate(move || {
         let _ = stop.send(());
     })
-    .map_err(|cause| format!("failed to install signal handlers: {cause}"))?;
-    let runtime = coreline_web::runtime().map_err(|cause| format!("cannot start a thread: {cause}"))?;
+    .map_err(|cause| failure!("failed to install signal handlers: {cause}"))?;
+    let runtime = coreline_web::runtime().map_err(|cause| failure!("cannot start a thread: {cause}"))?;
     LocalSet::new().block_on(&runtime, async {
         let listener = tokio::net::TcpListener::from_std(listener).map_err(refused)?;
         let mut out = std::io::stdout();
@@ -112,7 +109,10 @@ mod tests {
         }
         assert_eq!(parse_listener("http://[::1]:0"), Ok("[::1]:0".to_owned()));
         for wrong in ["", "http://", "http://a", "http://a:b", "http://a:1/b", "https://a:1"] {
-            assert!(parse_listener(wrong).is_err_and(|why| why.contains("expected http://HOST:PORT")), "{wrong}");
+            assert!(
+                parse_listener(wrong).is_err_and(|why| why.message().contains("expected http://HOST:PORT")),
+                "{wrong}"
+            );
         }
     }
 

@@ -4,9 +4,10 @@ use super::table::{joined, table};
 use super::{CommonArgs, terminal};
 use crate::dry_run::DryRun;
 use coreline_client::in_words::{not_found, printable};
-use coreline_client::{call_coreline, error_reason, grouped};
+use coreline_client::{call_coreline, grouped, refused_with_reason};
 use coreline_connection::Client;
 use coreline_formats::protocol::roles::{AlterRolesRequest, DescribeRolesRequest, DescribeRolesResponse, USERS_MAX};
+use coreline_formats::{Error, failure};
 use coreline_security::roles::ENABLE;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -60,27 +61,27 @@ struct MemberArgs {
 }
 
 /// Returns a name without its type. `other` is the type that would show swapped arguments.
-fn parse_name(text: &str, kind: &str, other: &str) -> Result<String, String> {
+fn parse_name(text: &str, kind: &str, other: &str) -> Result<String, Error> {
     match text.strip_prefix(kind).unwrap_or(text) {
-        name if name.is_empty() || text.starts_with(other) => Err(format!("expected NAME or {kind}NAME")),
+        name if name.is_empty() || text.starts_with(other) => Err(failure!("expected NAME or {kind}NAME")),
         name => Ok(name.to_owned()),
     }
 }
 
-fn parse_role(text: &str) -> Result<String, String> {
+fn parse_role(text: &str) -> Result<String, Error> {
     parse_name(text, "Group:", "User:")
 }
 
-fn parse_user(text: &str) -> Result<String, String> {
+fn parse_user(text: &str) -> Result<String, Error> {
     parse_name(text, "User:", "Group:")
 }
 
-fn checked(code: i16, message: Option<&str>) -> Result<(), String> {
-    if code == 0 { Ok(()) } else { Err(printable(&error_reason(code, message))) }
+fn checked(code: i16, message: Option<&str>) -> Result<(), Error> {
+    if code == 0 { Ok(()) } else { Err(refused_with_reason(code, message).reworded(printable)) }
 }
 
 /// An empty name stands for all.
-fn describe(client: &mut Client, role: &str, user: &str) -> Result<DescribeRolesResponse, String> {
+fn describe(client: &mut Client, role: &str, user: &str) -> Result<DescribeRolesResponse, Error> {
     let response = call_coreline(client, &DescribeRolesRequest { role: role.to_owned(), user: user.to_owned() })?;
     checked(response.error_code, response.error_message.as_deref())?;
     Ok(response)
@@ -96,7 +97,7 @@ fn note_if_disabled(described: &DescribeRolesResponse) {
 ///
 /// # Errors
 /// Returns a message for the user if an argument is invalid, or if the broker cannot be reached or returns an error.
-pub(crate) fn run(args: &RoleArgs) -> Result<String, String> {
+pub(crate) fn run(args: &RoleArgs) -> Result<String, Error> {
     let mut client = args.common.connect(TIMEOUT)?;
     let (role, named, dry_run) = match &args.action {
         Action::List { role, user } => {
@@ -114,10 +115,10 @@ pub(crate) fn run(args: &RoleArgs) -> Result<String, String> {
     if !adds {
         // A misspelt name would leave the real user in the role.
         if members.is_empty() {
-            return Err(not_found("role", role) + "; 'coreline role list' shows all roles");
+            return Err(failure!("{}; 'coreline role list' shows all roles", not_found("role", role)));
         }
         if let Some(user) = users.iter().find(|user| members.binary_search(user).is_err()) {
-            return Err(format!("{} in role {}", not_found("user", user), printable(role)));
+            return Err(failure!("{} in role {}", not_found("user", user), printable(role)));
         }
     }
     for some in users.chunks(USERS_MAX) {

@@ -11,6 +11,7 @@ use coreline_client::in_words::{not_found, printable};
 use coreline_connection::ConnectOptions;
 use coreline_formats::log::schema_ids::KnownSchemas;
 use coreline_formats::text::decode;
+use coreline_formats::{Error, failure};
 use coreline_registry::rest::{RestMethod, RestRequest};
 use coreline_registry::{Compatibility, Reference, SchemaType};
 use coreline_web::registry::SharedRegistry;
@@ -111,16 +112,16 @@ struct NewSchema {
     references: Vec<Reference>,
 }
 
-fn parse_type(text: &str) -> Result<SchemaType, String> {
-    SchemaType::parse(text).ok_or_else(|| "expected AVRO, JSON or PROTOBUF".to_owned())
+fn parse_type(text: &str) -> Result<SchemaType, Error> {
+    SchemaType::parse(text).ok_or_else(|| "expected AVRO, JSON or PROTOBUF".into())
 }
 
-fn parse_level(text: &str) -> Result<Compatibility, String> {
+fn parse_level(text: &str) -> Result<Compatibility, Error> {
     let names = || Compatibility::ALL.iter().map(|level| level.name()).collect::<Vec<_>>().join(", ");
-    Compatibility::parse(text).ok_or_else(|| format!("expected one of {}", names()))
+    Compatibility::parse(text).ok_or_else(|| failure!("expected one of {}", names()))
 }
 
-fn parse_reference(text: &str) -> Result<Reference, String> {
+fn parse_reference(text: &str) -> Result<Reference, Error> {
     // The name may be an address, with any signs in it.
     let parts = text.rsplit_once(':').and_then(|(rest, version)| Some((rest.rsplit_once('=')?, version.parse().ok()?)));
     let ((name, subject), version) = parts.ok_or("expected NAME=SUBJECT:VERSION, for example Address=address:1")?;
@@ -129,8 +130,8 @@ fn parse_reference(text: &str) -> Result<Reference, String> {
 
 impl NewSchema {
     /// Returns the body of a request.
-    fn body(&self) -> Result<Value, String> {
-        let text = read(&self.file).map_err(|cause| format!("{}: {cause}", self.file.display()))?;
+    fn body(&self) -> Result<Value, Error> {
+        let text = read(&self.file).map_err(|cause| failure!("{}: {cause}", self.file.display()))?;
         let is_protobuf = self.file.extension().is_some_and(|extension| extension == "proto");
         let kind = self.kind.unwrap_or(if is_protobuf { SchemaType::Protobuf } else { SchemaType::Avro });
         Ok(json!({ "schema": text, "schemaType": kind.name(), "references": self.references }))
@@ -156,9 +157,9 @@ pub(super) struct Registry {
 }
 
 impl Registry {
-    pub(super) fn open(servers: &str, options: ConnectOptions) -> Result<Self, String> {
+    pub(super) fn open(servers: &str, options: ConnectOptions) -> Result<Self, Error> {
         let access = ClusterAccess { servers: servers.to_owned(), options };
-        let runtime = coreline_web::runtime().map_err(|cause| format!("cannot start a thread: {cause}"))?;
+        let runtime = coreline_web::runtime().map_err(|cause| failure!("cannot start a thread: {cause}"))?;
         let shared = SharedRegistry::new(access, KnownSchemas::default());
         shared.catch_up()?;
         Ok(Self { runtime, shared })
@@ -170,7 +171,7 @@ impl Registry {
         path: &[&str],
         query: &[(&str, &str)],
         body: Option<&Value>,
-    ) -> Result<Value, String> {
+    ) -> Result<Value, Error> {
         let named = |part: &str| path.iter().skip_while(|before| **before != part).nth(1).copied().unwrap_or_default();
         let path = path.iter().map(|part| (*part).to_owned()).collect();
         let query = query.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
@@ -181,23 +182,23 @@ impl Registry {
         match answer.body["message"].as_str() {
             // A schema in the body may refer to another subject, which the message then names.
             Some(_) if !has_body && answer.body["error_code"] == SUBJECT_NOT_FOUND => {
-                Err(not_found("subject", named("subjects")))
+                Err(not_found("subject", named("subjects")).into())
             }
             Some(_) if !has_body && answer.body["error_code"] == VERSION_NOT_FOUND => {
-                Err(not_found("version", named("versions")))
+                Err(not_found("version", named("versions")).into())
             }
-            Some(why) if answer.status >= 400 => Err(printable(why)),
-            None if answer.status >= 400 => Err(answer.body.to_string()),
+            Some(why) if answer.status >= 400 => Err(printable(why).into()),
+            None if answer.status >= 400 => Err(answer.body.to_string().into()),
             _ => Ok(answer.body),
         }
     }
 
-    fn get(&self, path: &[&str], query: &[(&str, &str)]) -> Result<Value, String> {
+    fn get(&self, path: &[&str], query: &[(&str, &str)]) -> Result<Value, Error> {
         self.ask(RestMethod::Get, path, query, None)
     }
 
     /// Returns the latest schema of each subject, in all contexts.
-    fn latest(&self) -> Result<Value, String> {
+    fn latest(&self) -> Result<Value, Error> {
         let mut all = Vec::new();
         loop {
             let offset = all.len().to_string();
@@ -210,7 +211,7 @@ impl Registry {
     }
 
     /// Returns whether a schema is compatible with the versions of a subject, and if not, why.
-    fn check(&self, subject: &str, schema: &Value) -> Result<Value, String> {
+    fn check(&self, subject: &str, schema: &Value) -> Result<Value, Error> {
         self.ask(
             RestMethod::Post,
             &["compatibility", "subjects", subject, "versions"],
@@ -220,7 +221,7 @@ impl Registry {
     }
 
     /// Registers a schema. `schema` has the fields of the REST interface. Returns the subject's version and the id.
-    pub(super) fn register(&self, subject: &str, schema: &Value) -> Result<Value, String> {
+    pub(super) fn register(&self, subject: &str, schema: &Value) -> Result<Value, Error> {
         self.ask(RestMethod::Post, &["subjects", subject, "versions"], &[], Some(schema))?;
         let mut found = self.ask(RestMethod::Post, &["subjects", subject], &[], Some(schema))?;
         if let Some(fields) = found.as_object_mut() {
@@ -236,7 +237,7 @@ pub(crate) fn run(args: &SchemaArgs) -> ExitCode {
 }
 
 /// Returns the output, and whether the answer is a good one.
-fn execute(args: &SchemaArgs) -> Result<(String, bool), String> {
+fn execute(args: &SchemaArgs) -> Result<(String, bool), Error> {
     let options = args.common.options(TIMEOUT)?;
     // It reads all schemas first.
     let mut registry = with_clock(None, || Registry::open(&args.common.bootstrap_server, options))?;
@@ -361,7 +362,7 @@ mod tests {
         assert_eq!(parse_reference("com.a.Address=address:2"), reference("com.a.Address", "address", 2));
         assert_eq!(parse_reference("http://a/b?c=d=s-value:1"), reference("http://a/b?c=d", "s-value", 1));
         for wrong in ["", "a", "a=b", "a=b:c", "a:1"] {
-            assert!(parse_reference(wrong).is_err_and(|why| why.contains("NAME=SUBJECT:VERSION")), "{wrong}");
+            assert!(parse_reference(wrong).is_err_and(|why| why.message().contains("NAME=SUBJECT:VERSION")), "{wrong}");
         }
     }
 
@@ -376,7 +377,7 @@ mod tests {
             assert_eq!(schema.body().expect("a text")["schema"], "\"ä\"", "{bytes:?}");
         }
         std::fs::write(file.path(), b"\"\xe4\"").expect("written");
-        assert!(schema.body().is_err_and(|why| why.contains("line 1: the text is not valid UTF-8")));
+        assert!(schema.body().is_err_and(|why| why.message().contains("line 1: the text is not valid UTF-8")));
     }
 
     #[test]

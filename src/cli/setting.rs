@@ -11,10 +11,11 @@ use crate::secret_text::SecretText;
 use coreline_client::each_node::{NodeClient, brokers};
 use coreline_client::in_words::not_found;
 use coreline_client::settings::{Kind, is_set_on_entity, show_in_effect};
-use coreline_client::{Admin, ClusterAccess, error_reason};
+use coreline_client::{Admin, ClusterAccess, refused_with_reason};
 use coreline_config::retention::{Changes, decides};
 use coreline_config::{Source, Unused, topic_key, unused_settings};
 use coreline_connection::Client;
+use coreline_formats::{Error, failure};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -73,7 +74,7 @@ enum Action {
 }
 
 /// Runs the command. Returns its output.
-pub(crate) fn run(args: &SettingArgs) -> Result<String, String> {
+pub(crate) fn run(args: &SettingArgs) -> Result<String, Error> {
     let mut nodes = brokers(&args.common.access(TIMEOUT)?, args.broker.as_slice())?;
     let (changes, dry_run, verb): (Vec<_>, _, _) = match &args.action {
         Action::List { keys, all } => return list(&mut nodes, keys, *all, args.common.json),
@@ -97,7 +98,7 @@ pub(crate) fn run(args: &SettingArgs) -> Result<String, String> {
     check_loss(args, client, &changes)?;
     let asked = changes.iter().map(|(key, value)| (*key, value.as_deref()));
     if let Some(refused) = Admin::new(client).change_settings(Kind::Broker, &name, asked, dry_run.mode())? {
-        return Err(error_reason(refused.error_code, refused.error_message.as_deref()));
+        return Err(refused_with_reason(refused.error_code, refused.error_message.as_deref()));
     }
     // Only durations and sizes are repeated: other values may be passwords.
     let keys: Vec<&str> = changes.iter().map(|(key, _)| *key).collect();
@@ -119,7 +120,7 @@ pub(crate) fn run(args: &SettingArgs) -> Result<String, String> {
 }
 
 /// Objects to settings that would be stored, and have no effect.
-fn check_effect(unused: &[Unused]) -> Result<(), String> {
+fn check_effect(unused: &[Unused]) -> Result<(), Error> {
     let (of_topics, others): (Vec<_>, Vec<_>) = unused.iter().partition(|unused| topic_key(&unused.key).is_ok());
     // Kafka obeys these, and automation sets them for both.
     others.iter().for_each(|Unused { key, why }| note(format_args!("warning: {key} has no effect in Coreline: {why}")));
@@ -129,12 +130,12 @@ fn check_effect(unused: &[Unused]) -> Result<(), String> {
         )
     };
     let mistakes: Vec<String> = of_topics.into_iter().map(of_topic).collect();
-    if mistakes.is_empty() { Ok(()) } else { Err(mistakes.join("; ")) }
+    if mistakes.is_empty() { Ok(()) } else { Err(mistakes.join("; ").into()) }
 }
 
 /// Refuses changes that delete records, unless that is accepted. A change of one broker counts for all partitions, because that
 /// broker may come to lead any.
-fn check_loss(args: &SettingArgs, client: &mut Client, changes: &[(&str, Option<String>)]) -> Result<(), String> {
+fn check_loss(args: &SettingArgs, client: &mut Client, changes: &[(&str, Option<String>)]) -> Result<(), Error> {
     let changes = changes.iter().filter(|(key, _)| decides(key));
     let changes: Changes = changes.map(|(key, value)| ((*key).to_owned(), value.clone())).collect();
     if changes.is_empty() {
@@ -144,19 +145,19 @@ fn check_loss(args: &SettingArgs, client: &mut Client, changes: &[(&str, Option<
         matches!(args.action, Action::Set { accept_loss: true, .. } | Action::Reset { accept_loss: true, .. });
     let source = if args.broker.is_some() { Source::DynamicBroker } else { Source::DynamicDefaultBroker };
     let access = args.common.access(TIMEOUT)?;
-    let count = |client: &mut Client| -> Result<record_loss::Losses, String> {
+    let count = |client: &mut Client| -> Result<record_loss::Losses, Error> {
         if !record_loss::sees_all_topics(client)? {
-            return Err(format!("it also applies to {}", record_loss::HIDDEN));
+            return Err(failure!("it also applies to {}", record_loss::HIDDEN));
         }
         record_loss::count(&access, &record_loss::cuts(client, BTreeMap::new(), (source, &changes))?)
     };
     match count(client) {
         Ok(losses) => record_loss::check_accepted(client, &losses, is_accepted),
         Err(_) if is_accepted => Ok(()),
-        Err(why) => Err(refusal(
-            &format!("this change may delete records, which could not be counted: {why}"),
-            &["--accept-loss"],
-        )),
+        Err(why) => {
+            let what = format!("this change may delete records, which could not be counted: {why}");
+            Err(refusal(&what, &["--accept-loss"]).into())
+        }
     }
 }
 
@@ -186,7 +187,7 @@ fn note_own_values(nodes: &mut [NodeClient], keys: &[&str]) {
 }
 
 /// Names the brokers that cannot be asked on standard error, and fails only if none can.
-fn list(nodes: &mut [NodeClient], keys: &[String], all: bool, as_json: bool) -> Result<String, String> {
+fn list(nodes: &mut [NodeClient], keys: &[String], all: bool, as_json: bool) -> Result<String, Error> {
     let (mut objects, mut rows, mut problems) = (Vec::new(), Vec::new(), Vec::new());
     for node in &mut *nodes {
         let (id, name) = (node.id, node.id.to_string());
@@ -198,7 +199,7 @@ fn list(nodes: &mut [NodeClient], keys: &[String], all: bool, as_json: bool) -> 
             }
         };
         if let Some(key) = keys.iter().find(|key| found.iter().all(|known| known.name.as_str() != *key)) {
-            return Err(not_found("setting", key));
+            return Err(not_found("setting", key).into());
         }
         let is_stored = |source| [name.as_str(), ""].iter().any(|name| is_set_on_entity(Kind::Broker, name, source));
         let changed: Vec<bool> = found.iter().map(|one| is_stored(one.config_source)).collect();
@@ -216,7 +217,7 @@ fn list(nodes: &mut [NodeClient], keys: &[String], all: bool, as_json: bool) -> 
         }
     }
     if problems.len() == nodes.len() {
-        return Err(problems.join("; "));
+        return Err(problems.join("; ").into());
     }
     problems.iter().for_each(|problem| super::print_error(problem));
     Ok(if as_json {

@@ -19,6 +19,7 @@ use coreline_config::{
     BrokerConfig, CoreChoice, Endpoint, IoChoice, MemoryPlan, PollChoice, ZeroCopyChoice, parse_override,
 };
 use coreline_formats::log::log_config::Durability;
+use coreline_formats::{Error, failure};
 use coreline_io::linux::{
     Backend, HostProblem, LinuxOptions, Polling, ZeroCopy, check_directory, expect_growth, give_back_freed_memory,
     keep_freed_memory, raise_open_files,
@@ -72,7 +73,7 @@ pub(crate) struct StartArgs {
 
 impl StartArgs {
     /// Loads the settings of the node.
-    pub(super) fn load(&self) -> Result<Loaded, String> {
+    pub(super) fn load(&self) -> Result<Loaded, Error> {
         let variables = if self.kafka_variables { environment() } else { Vec::new() };
         let loaded = load(self.config.as_deref(), &variables, &self.overrides)?;
         let Some(servers) = &self.join else { return Ok(loaded) };
@@ -82,7 +83,7 @@ impl StartArgs {
         overrides.extend(added.map(|(key, value)| (key.to_owned(), value.to_owned())));
         let loaded = load(self.config.as_deref(), &variables, &overrides)?;
         if loaded.config.as_ref().is_ok_and(|config| !config.quorum.names_others) {
-            return Err(format!("--join {servers}: expected the address of another node's controller listener"));
+            return Err(failure!("--join {servers}: expected the address of another node's controller listener"));
         }
         Ok(loaded)
     }
@@ -93,7 +94,7 @@ const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
 const JOIN_DEFAULTS: [(&str, &str); 2] = [("process.roles", "broker"), ("controller.listener.names", "CONTROLLER")];
 
 /// Formats a new data directory with the cluster id from the environment, or with that of the cluster that the node joins.
-fn format_if_new(args: &StartArgs, config: &BrokerConfig, shutdown: &ShutdownHandle) -> Result<(), String> {
+fn format_if_new(args: &StartArgs, config: &BrokerConfig, shutdown: &ShutdownHandle) -> Result<(), Error> {
     if args.kafka_variables {
         kafka_variables::format_directory(config)?;
     }
@@ -139,21 +140,21 @@ pub(crate) fn run(args: &StartArgs) -> ExitCode {
 fn prepare_and_serve(args: &StartArgs) -> ExitCode {
     let mut config = match read_config(args) {
         Ok(config) => config,
-        Err(message) => return fail(ExitReason::Configuration, &message),
+        Err(error) => return fail(ExitReason::Configuration, error.message()),
     };
     if !args.kafka_variables {
         kafka_variables::warn_of(&config);
     }
     match kerberos_environment::check_node(&config).and_then(|()| zookeeper::check(&config)) {
         Ok(warning) => warning.iter().for_each(|warning| tracing::warn!("{warning}")),
-        Err(message) => return fail(ExitReason::Configuration, &message),
+        Err(error) => return fail(ExitReason::Configuration, error.message()),
     }
     if !config.quorum.is_alone() {
         tracing::info!("{}", config.part_in_cluster());
     }
     let backend = match backend::choose(config.io_backend) {
         Ok(backend) => backend,
-        Err(problem) => return fail(ExitReason::Host, &problem),
+        Err(problem) => return fail(ExitReason::Host, problem.message()),
     };
     file_modes::close_new_files();
     file_modes::close_directories(&config);
@@ -177,7 +178,7 @@ fn prepare_and_serve(args: &StartArgs) -> ExitCode {
         return fail(ExitReason::Host, &format!("failed to install signal handlers: {cause}"));
     }
     if let Err(problem) = format_if_new(args, &config, &shutdown) {
-        return fail(ExitReason::DataDirectory, &problem);
+        return fail(ExitReason::DataDirectory, problem.message());
     }
     if shutdown.is_requested() {
         return ExitCode::SUCCESS;
@@ -387,7 +388,7 @@ fn serve(
     };
     node.object_store = match coreline_buckets::open(config) {
         Ok(store) => store,
-        Err(message) => return fail(ExitReason::Configuration, &message),
+        Err(error) => return fail(ExitReason::Configuration, error.message()),
     };
     node.metrics_address = coreline_web::start_metrics(config, link);
     if !config.quorum.is_alone() {
@@ -522,7 +523,7 @@ fn controller_address(config: &BrokerConfig) -> String {
 }
 
 /// Reads the settings of a node.
-pub(super) fn read_config(args: &StartArgs) -> Result<BrokerConfig, String> {
+pub(super) fn read_config(args: &StartArgs) -> Result<BrokerConfig, Error> {
     let loaded = args.load()?;
     // Before the errors, which they may explain.
     for mistyped in &loaded.mistyped {

@@ -20,6 +20,7 @@ use coreline_client::production::Checklist;
 use coreline_client::quorum::progress_in_words;
 use coreline_client::status::{Broker, Directory, LaggingGroup, Status, Unavailable};
 use coreline_cluster::controller::object_store::production_of;
+use coreline_formats::Error;
 use coreline_formats::protocol::balance::{DescribeBalanceResponse, Scope};
 use serde_json::{Value, json};
 use std::fmt::Write as _;
@@ -87,7 +88,7 @@ pub(crate) fn run(args: &StatusArgs) -> ExitCode {
                 all["policies"] = policies.to_json();
                 all["production"] = production.as_ref().map(Checklist::to_json).into();
                 all["racks"] = report.map(RackReport::to_json).into();
-                all["racks_error"] = racks.and_then(Result::err).into();
+                all["racks_error"] = racks.and_then(Result::err).map(Error::into_message).into();
                 all["settings"] = defaults.to_json();
                 format!("{all}\n")
             } else {
@@ -108,7 +109,7 @@ pub(crate) fn run(args: &StatusArgs) -> ExitCode {
             Ok((text, is_healthy && is_ready))
         }
         Err(why) if args.common.json => {
-            Ok((format!("{}\n", json!({ "reachable": false, "healthy": false, "error": why })), false))
+            Ok((format!("{}\n", json!({ "reachable": false, "healthy": false, "error": why.message() })), false))
         }
         Err(why) => Err(why),
     })
@@ -121,7 +122,7 @@ fn labelled(label: &str, lines: impl Iterator<Item = String>) -> String {
         .collect()
 }
 
-fn gather(args: &StatusArgs) -> Result<Status, String> {
+fn gather(args: &StatusArgs) -> Result<Status, Error> {
     let (options, mut progress) = (args.common.options(TIMEOUT)?, Progress::start());
     Status::gather(&args.common.bootstrap_server, &options, None, true, |_| true, &mut |text| {
         progress.show(|| text.to_string());
@@ -131,7 +132,7 @@ fn gather(args: &StatusArgs) -> Result<Status, String> {
 
 /// Returns what a broker says about the racks, or why it does not; `None` if there is nothing to say. Fails only if the rack
 /// of `--rack` cannot be shown.
-fn racks(args: &StatusArgs, status: &Status) -> Result<Option<Result<RackReport, String>>, String> {
+fn racks(args: &StatusArgs, status: &Status) -> Result<Option<Result<RackReport, Error>>, Error> {
     let found = RackReport::gather(status, args.common.options(TIMEOUT)?, args.rack.as_deref(), args.common.json);
     if args.rack.is_some() {
         let asked = found.as_ref().ok_or("--rack needs a Coreline broker that serves clients, and none responds")?;
@@ -189,7 +190,7 @@ pub(super) fn to_json(status: &Status) -> Value {
         "cluster_id": status.cluster_id,
         "rehearsal_of": production_of(&status.cluster_id),
         "controllers": controllers.and_then(Result::ok).map(super::quorum::to_json),
-        "controllers_error": controllers.and_then(Result::err),
+        "controllers_error": controllers.and_then(Result::err).map(Error::message),
         "brokers": status.brokers.iter().map(broker).collect::<Vec<_>>(),
         "topics": status.topics,
         "partitions": status.partitions,
@@ -202,7 +203,7 @@ pub(super) fn to_json(status: &Status) -> Value {
         "groups": groups.map(|(count, _)| count),
         "lagging_groups": groups.map(|(_, lagging)| lagging.iter().map(group).collect::<Vec<_>>()),
         "retention_warnings": status.overtaken.iter().map(overtaken).collect::<Vec<_>>(),
-        "groups_error": status.groups.as_ref().err(),
+        "groups_error": status.groups.as_ref().err().map(Error::message),
     })
 }
 
@@ -217,7 +218,7 @@ fn to_text(status: &Status, colours: bool) -> String {
     }
     match &status.controllers {
         None => {}
-        Some(Err(why)) => drop(writeln!(out, "controllers {}", bad(why))),
+        Some(Err(why)) => drop(writeln!(out, "controllers {}", bad(why.message()))),
         Some(Ok(quorum)) => {
             let leader = quorum.leading().map(|leader| good(&format!("node {} is active", leader.id)));
             let _ = writeln!(out, "controllers {}", leader.unwrap_or_else(|| bad("no active controller")));
@@ -259,7 +260,7 @@ fn to_text(status: &Status, colours: bool) -> String {
     }
     print_single_replica(&mut out, &status.single_replica, colours);
     match &status.groups {
-        Err(why) => drop(writeln!(out, "groups      unknown: {}", printable(why))),
+        Err(why) => drop(writeln!(out, "groups      unknown: {}", printable(why.message()))),
         Ok((count, lagging)) => {
             let state = match lagging.len() {
                 0 => good("none lagging"),

@@ -2,6 +2,7 @@
 //! reads the output. Everything but the data of records is printed here, and loses its control characters on the way.
 
 use coreline_client::in_words::{is_unprintable, printable};
+use coreline_formats::{Error, failure};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use std::ffi::OsStr;
@@ -22,7 +23,7 @@ pub(super) fn note(line: impl Display) {
 }
 
 /// Prints to standard output. A closed pipe is not an error: its reader, `head` for example, wants no more.
-pub(super) fn print(text: &str) -> Result<(), String> {
+pub(super) fn print(text: &str) -> Result<(), Error> {
     printed(write_after("", text))
 }
 
@@ -35,15 +36,15 @@ pub(super) fn print_or_exit(text: &str) {
 }
 
 /// Prints a text that may be saved and used as it is, such as a schema. Only a terminal gets it escaped.
-pub(super) fn print_document(text: &str) -> Result<(), String> {
+pub(super) fn print_document(text: &str) -> Result<(), Error> {
     let mut out = std::io::stdout();
     if out.is_terminal() { print(text) } else { printed(out.write_all(text.as_bytes()).and_then(|()| out.flush())) }
 }
 
-fn printed(written: std::io::Result<()>) -> Result<(), String> {
+fn printed(written: std::io::Result<()>) -> Result<(), Error> {
     match written {
         Err(cause) if cause.kind() != ErrorKind::BrokenPipe => {
-            Err(format!("failed to write to standard output: {cause}"))
+            Err(failure!("failed to write to standard output: {cause}"))
         }
         _ => Ok(()),
     }
@@ -80,7 +81,7 @@ pub(super) fn without_controls(text: &str, keeps_colours: bool) -> String {
 }
 
 /// Asks for a line on the terminal that is standard input, without showing what is typed.
-pub(super) fn read_hidden(prompt: &str) -> Result<String, String> {
+pub(super) fn read_hidden(prompt: &str) -> Result<String, Error> {
     let read = || -> std::io::Result<String> {
         let (stdin, mut line) = (std::io::stdin(), String::new());
         let usual = tcgetattr(&stdin)?;
@@ -91,7 +92,7 @@ pub(super) fn read_hidden(prompt: &str) -> Result<String, String> {
         tcsetattr(&stdin, OptionalActions::Now, &usual)?;
         result.map(|_| line)
     };
-    read().map_err(|cause| format!("failed to read from the terminal: {cause}"))
+    read().map_err(|cause| failure!("failed to read from the terminal: {cause}"))
 }
 
 /// The colour of a word. The numbers are those of the terminal.

@@ -1,6 +1,7 @@
 //! Reads text files, and the lines of standard input, with LF, CRLF or CR as line ending.
 
 use coreline_formats::text::{byte_order_mark, decode};
+use coreline_formats::{Error, failure};
 use std::io::{self, BufRead, ErrorKind, Read};
 use std::path::Path;
 
@@ -18,9 +19,9 @@ enum Encoding {
 }
 
 /// Reads a text file. The error message names it.
-pub(super) fn read_file(path: &Path) -> Result<String, String> {
-    let bytes = std::fs::read(path).map_err(|e| format!("{}: {e}", path.display()))?;
-    let text = decode(&bytes).map_err(|e| format!("{}: {e}", path.display()))?;
+pub(super) fn read_file(path: &Path) -> Result<String, Error> {
+    let bytes = std::fs::read(path).map_err(|e| failure!("{}: {e}", path.display()))?;
+    let text = decode(&bytes).map_err(|e| failure!("{}: {e}", path.display()))?;
     Ok(text.into_owned())
 }
 

@@ -16,6 +16,7 @@ use coreline_cluster::controller::object_store::production_of;
 use coreline_config::tiering::URL;
 use coreline_config::{BrokerConfig, Override};
 use coreline_formats::ids::PartitionId;
+use coreline_formats::{Error, failure};
 use coreline_io::objects::ObjectStore;
 use coreline_tiering::{Bucket, Manifest, Owner, TierError, Verified, rehearsal, verify};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -57,26 +58,26 @@ pub(crate) struct StoreSettings {
 }
 
 impl StoreSettings {
-    pub(crate) fn config(&self) -> Result<BrokerConfig, String> {
+    pub(crate) fn config(&self) -> Result<BrokerConfig, Error> {
         self.config_with(&[])
     }
 
-    pub(crate) fn config_with(&self, overrides: &[Override]) -> Result<BrokerConfig, String> {
-        self.node.load_with(overrides)?.config.map_err(|errors| joined(errors, "; "))
+    pub(crate) fn config_with(&self, overrides: &[Override]) -> Result<BrokerConfig, Error> {
+        self.node.load_with(overrides)?.config.map_err(|errors| joined(errors, "; ").into())
     }
 
     /// Returns the settings of a node that a restore fills. A rehearsal must never take a volume that is meant for production.
-    pub(crate) fn config_of_new_node(&self, is_rehearsal: bool) -> Result<BrokerConfig, String> {
+    pub(crate) fn config_of_new_node(&self, is_rehearsal: bool) -> Result<BrokerConfig, Error> {
         let loaded = if is_rehearsal { self.node.load_as_given() } else { self.node.load() }?;
         loaded.misplaced.map_or(Ok(()), Err)?;
         loaded.of_volumes.iter().for_each(|warning| tracing::warn!("{warning}"));
-        loaded.config.map_err(|errors| joined(errors, "; "))
+        loaded.config.map_err(|errors| joined(errors, "; ").into())
     }
 
     /// Opens the store. With the settings of a node of a rehearsal, no command can change it.
-    pub(crate) fn store(config: &BrokerConfig) -> Result<Rc<dyn ObjectStore>, String> {
+    pub(crate) fn store(config: &BrokerConfig) -> Result<Rc<dyn ObjectStore>, Error> {
         let store = Rc::new(coreline_buckets::open(config)?.ok_or_else(|| {
-            format!("{URL} is not set: pass a broker's configuration file with --config, or use --override")
+            failure!("{URL} is not set: pass a broker's configuration file with --config, or use --override")
         })?);
         let mut found =
             config.log_dirs().iter().chain([&config.data_dir]).filter_map(|path| properties_of_any(path).ok()?);
@@ -84,17 +85,17 @@ impl StoreSettings {
         Ok(if is_rehearsal { rehearsal::read_only(store) } else { store })
     }
 
-    pub(crate) async fn open(config: &BrokerConfig) -> Result<(Bucket, Archive), String> {
+    pub(crate) async fn open(config: &BrokerConfig) -> Result<(Bucket, Archive), Error> {
         Self::contents(Self::store(config)?).await
     }
 
-    pub(crate) async fn contents(store: Rc<dyn ObjectStore>) -> Result<(Bucket, Archive), String> {
+    pub(crate) async fn contents(store: Rc<dyn ObjectStore>) -> Result<(Bucket, Archive), Error> {
         let bucket = Bucket::of_owner(store.clone()).await.map_err(|error| error.to_string())?;
         Ok((bucket.ok_or("no cluster has used this object store")?, Archive::new(store)))
     }
 }
 
-pub(crate) fn block_on<T>(work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+pub(crate) fn block_on<T>(work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     runtime.map_err(|error| error.to_string())?.block_on(Box::pin(work))
 }
@@ -140,9 +141,9 @@ fn print_report(store: &StoreArgs, verifies: bool) -> ExitCode {
     )
 }
 
-async fn inspect(args: &StoreArgs, verifies: bool) -> Result<Report, String> {
+async fn inspect(args: &StoreArgs, verifies: bool) -> Result<Report, Error> {
     let (bucket, archive) = StoreSettings::open(&args.settings.config()?).await?;
-    let failed = |error: TierError| error.to_string();
+    let failed = |error: TierError| failure!("{error}");
     let look = async |id| {
         let manifest = match bucket.manifest(id).await {
             Ok(Some((manifest, _))) if args.topic.as_ref().is_none_or(|topic| *topic == manifest.topic) => manifest,
@@ -178,7 +179,7 @@ async fn inspect(args: &StoreArgs, verifies: bool) -> Result<Report, String> {
     let is_in_backup = report.backup.as_ref().is_some_and(|backup| backup.partitions > 0);
     match &args.topic {
         Some(topic) if !is_in_backup && report.partitions.is_empty() && report.problems.is_empty() => {
-            Err(not_found("topic", topic) + " in the object store")
+            Err(failure!("{} in the object store", not_found("topic", topic)))
         }
         _ => Ok(report),
     }

@@ -8,6 +8,7 @@ use crate::units::{DAY_MS, milliseconds};
 use clap::Subcommand;
 use coreline_client::repeated;
 use coreline_config::Endpoint;
+use coreline_formats::{Error, failure};
 use coreline_security::certificate_authority::Authority;
 use serde_json::{Value, json};
 use std::fs::{self, OpenOptions};
@@ -67,10 +68,10 @@ struct InitArgs {
     dry_run: DryRun,
 }
 
-pub(crate) fn parse_days(text: &str) -> Result<u32, String> {
+pub(crate) fn parse_days(text: &str) -> Result<u32, Error> {
     let days = u32::try_from(milliseconds(text, DAY_MS)?.saturating_add(DAY_MS - 1) / DAY_MS).ok();
     days.filter(|days| (1..=AUTHORITY_DAYS).contains(days))
-        .ok_or_else(|| format!("expected 1 to {AUTHORITY_DAYS} days"))
+        .ok_or_else(|| failure!("expected 1 to {AUTHORITY_DAYS} days"))
 }
 
 /// Somebody who gets a certificate.
@@ -85,27 +86,27 @@ struct Owner<'a> {
 ///
 /// # Errors
 /// Says which file is in the way, or cannot be written.
-pub(crate) fn run(args: &TlsArgs) -> Result<String, String> {
+pub(crate) fn run(args: &TlsArgs) -> Result<String, Error> {
     match &args.command {
         TlsCommand::Init(args) => init(args, SystemTime::now()),
         TlsCommand::Renew(args) => renew::renew(args, SystemTime::now()),
     }
 }
 
-fn init(args: &InitArgs, now: SystemTime) -> Result<String, String> {
-    let directory = std::path::absolute(&args.directory).map_err(|e| format!("{}: {e}", args.directory.display()))?;
+fn init(args: &InitArgs, now: SystemTime) -> Result<String, Error> {
+    let directory = std::path::absolute(&args.directory).map_err(|e| failure!("{}: {e}", args.directory.display()))?;
     let nodes = args.hosts.iter().map(|names| owner(&directory, names, true)).collect::<Result<Vec<_>, _>>()?;
     let clients = args.clients.iter().map(|name| owner(&directory, name, false)).collect::<Result<Vec<_>, _>>()?;
     let owners = || nodes.iter().chain(&clients);
     // Before anything is written.
     if let Some(Owner { name, file, .. }) = owners().find(|owner| owner.file.exists()) {
-        return Err(format!(
+        return Err(failure!(
             "{}: {name} already has a certificate; to create a new one, run `coreline tls renew`, or remove the file",
             file.display()
         ));
     }
     if let Some(file) = repeated(owners().map(|owner| owner.file.display().to_string())).first() {
-        return Err(format!("{file}: two of the names would have this file"));
+        return Err(failure!("{file}: two of the names would have this file"));
     }
     let files = authority_files(&directory);
     let existing = read_authority(&files)?;
@@ -114,7 +115,7 @@ fn init(args: &InitArgs, now: SystemTime) -> Result<String, String> {
         let text = new.map(|file| format!("would write {}\n", file.display())).collect();
         return Ok(if args.json { files_json(&files[0], &nodes, &clients) } else { text });
     }
-    fs::create_dir_all(&directory).map_err(|cause| format!("{}: {cause}", directory.display()))?;
+    fs::create_dir_all(&directory).map_err(|cause| failure!("{}: {cause}", directory.display()))?;
     let authority = existing.map_or_else(|| create_authority(&files, now), Ok)?;
     for Owner { name, hosts, file } in owners() {
         write_new(file, &authority.issue(name, hosts.clone(), valid(now, args.days))?, KEY_MODE)?;
@@ -129,12 +130,12 @@ pub(crate) fn valid(now: SystemTime, days: u32) -> Range<SystemTime> {
 }
 
 /// Reads what the command line says of one owner: the names of a node, or that of a client.
-fn owner<'a>(directory: &Path, text: &'a str, is_node: bool) -> Result<Owner<'a>, String> {
+fn owner<'a>(directory: &Path, text: &'a str, is_node: bool) -> Result<Owner<'a>, Error> {
     let names: Vec<&str> = if is_node { text.split(',').map(str::trim).collect() } else { vec![text.trim()] };
     let name = names[0];
     let is_impossible = |name: &&str| name.is_empty() || name.starts_with('.') || name.contains(['/', '\0']);
     if names.iter().any(is_impossible) || ["ca", "ca-key"].contains(&name) {
-        return Err(format!("{text:?}: expected a host name or client name that is also valid as a file name"));
+        return Err(failure!("{text:?}: expected a host name or client name that is also valid as a file name"));
     }
     let hosts = if is_node { names.iter().map(|name| (*name).to_owned()).collect() } else { Vec::new() };
     Ok(Owner { name, hosts, file: directory.join(format!("{}.pem", name.replace('*', "_"))) })
@@ -146,14 +147,16 @@ pub(crate) fn authority_files(directory: &Path) -> [PathBuf; 2] {
 }
 
 /// Reads the authority of a directory, which must still be valid.
-pub(crate) fn existing_authority(directory: &Path, now: SystemTime) -> Result<Authority, String> {
+pub(crate) fn existing_authority(directory: &Path, now: SystemTime) -> Result<Authority, Error> {
     let shown = directory.display();
     let authority = read_authority(&authority_files(directory))?.ok_or_else(|| {
-        format!("{shown}: expected ca.pem and ca-key.pem, as `coreline cluster init` or `coreline tls init` wrote them")
+        failure!(
+            "{shown}: expected ca.pem and ca-key.pem, as `coreline cluster init` or `coreline tls init` wrote them"
+        )
     })?;
     let end = authority.not_after().map(|seconds| Duration::from_secs(seconds.try_into().unwrap_or(0)));
     if end.is_some_and(|end| SystemTime::UNIX_EPOCH + end < now) {
-        return Err(format!(
+        return Err(failure!(
             "{shown}: the CA has expired; create a new one with `coreline tls init` in a new directory"
         ));
     }
@@ -161,14 +164,14 @@ pub(crate) fn existing_authority(directory: &Path, now: SystemTime) -> Result<Au
 }
 
 /// Reads the certificate and the key of an authority; `None` if neither is there.
-fn read_authority(files @ [certificate_file, key_file]: &[PathBuf; 2]) -> Result<Option<Authority>, String> {
+fn read_authority(files @ [certificate_file, key_file]: &[PathBuf; 2]) -> Result<Option<Authority>, Error> {
     let unread = |file: &Path, cause| {
-        format!("{}: {cause}; expected both the certificate and the key of the CA, or neither", file.display())
+        failure!("{}: {cause}; expected both the certificate and the key of the CA, or neither", file.display())
     };
     match files.each_ref().map(fs::read_to_string) {
         [Ok(certificate), Ok(key)] => Authority::read(&certificate, &key)
             .map(Some)
-            .map_err(|why| format!("{} and {}: {why}", certificate_file.display(), key_file.display())),
+            .map_err(|why| why.about(format_args!("{} and {}", certificate_file.display(), key_file.display()))),
         [Err(first), Err(second)] if [&first, &second].iter().all(|cause| cause.kind() == io::ErrorKind::NotFound) => {
             Ok(None)
         }
@@ -180,7 +183,7 @@ fn read_authority(files @ [certificate_file, key_file]: &[PathBuf; 2]) -> Result
 pub(crate) fn create_authority(
     [certificate_file, key_file]: &[PathBuf; 2],
     now: SystemTime,
-) -> Result<Authority, String> {
+) -> Result<Authority, Error> {
     let (authority, key) = Authority::create("Coreline private authority", valid(now, AUTHORITY_DAYS))?;
     write_new(key_file, &key, KEY_MODE)?;
     write_new(certificate_file, authority.certificate(), CERTIFICATE_MODE)?;
@@ -188,21 +191,21 @@ pub(crate) fn create_authority(
 }
 
 /// Writes a file that must not exist.
-pub(crate) fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), String> {
+pub(crate) fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), Error> {
     let opened = OpenOptions::new().write(true).create_new(true).mode(mode).open(path);
     let written = opened.and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()));
-    written.map_err(|cause| format!("{}: {cause}", path.display()))
+    written.map_err(|cause| failure!("{}: {cause}", path.display()))
 }
 
 /// Writes a file that an interrupted call may have left.
-pub(crate) fn write_again(path: &Path, text: &str, mode: u32) -> Result<(), String> {
+pub(crate) fn write_again(path: &Path, text: &str, mode: u32) -> Result<(), Error> {
     // If the file stays, the next step says so.
     let _ = fs::remove_file(path);
     write_new(path, text, mode)
 }
 
 /// Writes a secret file in one step, because a node may read it at any time. It keeps its owner and its mode.
-pub(crate) fn replace(path: &Path, text: &str) -> Result<(), String> {
+pub(crate) fn replace(path: &Path, text: &str) -> Result<(), Error> {
     let path = &fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let next = path.with_extension("tmp");
     write_again(&next, text, KEY_MODE)?;
@@ -214,7 +217,7 @@ pub(crate) fn replace(path: &Path, text: &str) -> Result<(), String> {
         fs::rename(&next, path)?;
         path.parent().map_or(Ok(()), sync_dir)
     };
-    finish().map_err(|cause: io::Error| format!("{}: {cause}", path.display()))
+    finish().map_err(|cause: io::Error| failure!("{}: {cause}", path.display()))
 }
 
 /// Returns the paths of the files in JSON, by the names of their owners.
@@ -267,7 +270,7 @@ mod tests {
         args: InitArgs,
     }
 
-    fn run_init(directory: &Path, args: &str) -> Result<String, String> {
+    fn run_init(directory: &Path, args: &str) -> Result<String, Error> {
         let directory = directory.to_str().expect("a readable path");
         let words = ["init", directory].into_iter().chain(args.split_whitespace());
         init(&Line::try_parse_from(words).map_err(|error| error.to_string())?.args, SystemTime::now())
@@ -317,7 +320,7 @@ mod tests {
         let before = ["ca.pem", "ca-key.pem", "a.pem"].map(|file| fs::read(directory.join(file)).expect(file));
         let refused = run_init(directory, "--host b a").expect_err("a has one");
         assert!(
-            refused.contains("a.pem: a already has a certificate") && !directory.join("b.pem").exists(),
+            refused.message().contains("a.pem: a already has a certificate") && !directory.join("b.pem").exists(),
             "{refused}"
         );
         let output = run_init(directory, "--host b --client alice").expect("made");
@@ -329,7 +332,8 @@ mod tests {
         fs::remove_file(directory.join("ca-key.pem")).expect("removed");
         let refused = run_init(directory, "--host c").expect_err("half an authority");
         assert!(
-            refused.contains("ca-key.pem: ") && refused.contains("expected both the certificate and the key"),
+            refused.message().contains("ca-key.pem: ")
+                && refused.message().contains("expected both the certificate and the key"),
             "{refused}"
         );
     }

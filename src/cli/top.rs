@@ -7,6 +7,7 @@ use crate::units::duration;
 use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_client::in_words::{printable, time};
 use coreline_client::traffic::{FetchTimes, Label, Order, Row, Traffic, View};
+use coreline_formats::Error;
 use serde_json::{Map, Value, json};
 use std::fmt::Write as _;
 use std::io::IsTerminal;
@@ -48,13 +49,13 @@ pub(crate) struct TopArgs {
 ///
 /// # Errors
 /// Returns a message for the user if no broker reports its load.
-pub(crate) fn run(args: &TopArgs) -> Result<String, String> {
+pub(crate) fn run(args: &TopArgs) -> Result<String, Error> {
     let (access, interval) = (args.common.access(TIMEOUT)?, args.every);
     let views = if args.by.is_empty() { &View::ALL[..] } else { &args.by };
     let (mut nodes, with_topics) = (brokers(&access, &args.broker)?, views.contains(&View::Topic));
     let mut traffic = Traffic::measure(&mut nodes, with_topics, interval);
     if !traffic.has_responses() {
-        return Err(problems(&traffic).trim_end().to_owned());
+        return Err(problems(&traffic).trim_end().into());
     }
     // The setting applies to all brokers, so the load of some says too little.
     let advises = with_topics && args.broker.is_empty();

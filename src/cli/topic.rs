@@ -21,10 +21,11 @@ use coreline_client::topic_changes::{END, Mode, check, delete_records, refusal};
 use coreline_client::topic_name;
 use coreline_client::topic_partitions::{PARTITIONS_MAX, describe_topics};
 use coreline_client::topic_use::Use;
-use coreline_client::{Admin, Trouble, repeated};
+use coreline_client::{Admin, repeated};
 use coreline_config::deletion::{is_protected, protected_message};
 use coreline_connection::{Client, OffsetSpec};
 use coreline_desired_state::state::is_transient;
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
@@ -150,7 +151,7 @@ enum Action {
 ///
 /// # Errors
 /// Returns a message for the user if an argument is invalid, or if the broker cannot be reached or returns an error.
-pub(crate) fn run(args: &TopicArgs) -> Result<String, String> {
+pub(crate) fn run(args: &TopicArgs) -> Result<String, Error> {
     let access = args.common.access(TIMEOUT)?;
     let mut client = Client::connect(&access.servers, &access.options)?;
     match &args.action {
@@ -184,14 +185,11 @@ pub(crate) fn run(args: &TopicArgs) -> Result<String, String> {
                 starts
             } else {
                 // The response has no message, so the reason for a refusal is looked up.
-                delete_records(&mut Leaders::connect(servers, options)?, name, *before, partitions).map_err(
-                    |trouble| {
-                        let is_policy =
-                            matches!(trouble, Trouble::Refused(code, _) if code == ErrorCode::PolicyViolation.code());
-                        let reason = is_policy.then(|| check_unprotected(&mut client, name).err()).flatten();
-                        reason.unwrap_or_else(|| trouble.into())
-                    },
-                )?
+                delete_records(&mut Leaders::connect(servers, options)?, name, *before, partitions).map_err(|why| {
+                    let is_policy = why.has_code(ErrorCode::PolicyViolation);
+                    let reason = is_policy.then(|| check_unprotected(&mut client, name).err()).flatten();
+                    reason.unwrap_or(why)
+                })?
             };
             Ok(log_starts(name, &starts, *dry_run, args.common.json))
         }
@@ -215,11 +213,11 @@ pub(crate) fn run(args: &TopicArgs) -> Result<String, String> {
 }
 
 /// Parses an offset, or `end`, which DeleteRecords encodes as -1.
-fn parse_before(text: &str) -> Result<i64, String> {
+fn parse_before(text: &str) -> Result<i64, Error> {
     match text.parse::<i64>() {
         Ok(offset) if offset >= 0 => Ok(offset),
         _ if text == "end" => Ok(END),
-        _ => Err("expected an offset or \"end\"".to_owned()),
+        _ => Err("expected an offset or \"end\"".into()),
     }
 }
 
@@ -267,7 +265,7 @@ pub(super) fn create(
     config: &[String],
     if_not_exists: bool,
     mode: Mode,
-) -> Result<Changes, String> {
+) -> Result<Changes, Error> {
     let settings = config.iter().map(|one| setting(one)).collect::<Result<Vec<_>, _>>()?;
     let created = Admin::new(client).create_equal_topics(
         names,
@@ -292,7 +290,7 @@ pub(super) fn create(
 }
 
 /// Returns the numbers of partitions and replicas of a topic, and those of its settings that `config` does not replace.
-fn model(client: &mut Client, name: &String, config: &[String]) -> Result<((i32, i16), Vec<String>), String> {
+fn model(client: &mut Client, name: &String, config: &[String]) -> Result<((i32, i16), Vec<String>), Error> {
     let found = metadata(client, std::slice::from_ref(name))?;
     let partitions: Vec<_> = found.topics.iter().flat_map(|topic| &topic.partitions).collect();
     // A partition that is being reassigned has more replicas.
@@ -325,7 +323,7 @@ fn metadata_request(names: &[String]) -> MetadataRequest {
     MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false)
 }
 
-fn metadata(client: &mut Client, names: &[String]) -> Result<MetadataResponse, String> {
+fn metadata(client: &mut Client, names: &[String]) -> Result<MetadataResponse, Error> {
     let mut response = client.call(&metadata_request(names))?;
     response.topics.sort_by(|a, b| a.name.cmp(&b.name));
     response.topics.iter().try_for_each(|t| check(name_of(t), t.error_code, None))?;
@@ -336,7 +334,7 @@ fn name_of(topic: &MetadataResponseTopic) -> &str {
     topic.name.as_ref().map_or("", |name| name.as_str())
 }
 
-fn list(client: &mut Client, common: &CommonArgs, unused_ms: Option<i64>) -> Result<String, String> {
+fn list(client: &mut Client, common: &CommonArgs, unused_ms: Option<i64>) -> Result<String, Error> {
     let topics = metadata(client, &[])?.topics;
     let row = |t: &MetadataResponseTopic| {
         json!({ "name": name_of(t), "id": encode_id(TopicId(t.topic_id)), "partitions": t.partitions.len(),
@@ -354,7 +352,7 @@ fn list(client: &mut Client, common: &CommonArgs, unused_ms: Option<i64>) -> Res
 }
 
 /// Returns the settings that were set on this topic, and not inherited.
-fn own_settings(client: &mut Client, name: &str) -> Result<BTreeMap<String, String>, String> {
+fn own_settings(client: &mut Client, name: &str) -> Result<BTreeMap<String, String>, Error> {
     let found = Admin::new(client).describe_resource(Kind::Topic, name)?;
     check(name, found.error_code, found.error_message.as_ref())?;
     let own = found.configs.iter().filter(|one| is_set_on_entity(Kind::Topic, name, one.config_source));
@@ -371,7 +369,7 @@ struct Details {
 
 impl Details {
     /// Asks a broker. Older ones know less.
-    fn ask(client: &mut Client, names: &[String]) -> Result<Self, String> {
+    fn ask(client: &mut Client, names: &[String]) -> Result<Self, Error> {
         let mut details = Self { going_on: Admin::new(client).visible_reassignments()?, ..Self::default() };
         if client.version_of::<DescribeTopicPartitionsRequest>().is_ok() {
             for topic in describe_topics(client, names, PARTITIONS_MAX)? {
@@ -403,7 +401,7 @@ fn ids(brokers: &[BrokerId]) -> Vec<i32> {
     brokers.iter().map(|broker| broker.0).collect()
 }
 
-fn describe(client: &mut Client, names: &[String], common: &CommonArgs) -> Result<String, String> {
+fn describe(client: &mut Client, names: &[String], common: &CommonArgs) -> Result<String, Error> {
     let (response, as_json) = (metadata(client, names)?, common.json);
     let uses =
         usage::gather(common, &Vec::from_iter(response.topics.iter().map(|topic| name_of(topic).to_owned()))).topics;
@@ -444,7 +442,7 @@ fn describe(client: &mut Client, names: &[String], common: &CommonArgs) -> Resul
 /// A key with its new value; `None` resets the setting.
 type NewSetting<'a> = (&'a str, Option<String>);
 
-fn new_settings<'a>(config: &'a [String], delete_config: &'a [String]) -> Result<Vec<NewSetting<'a>>, String> {
+fn new_settings<'a>(config: &'a [String], delete_config: &'a [String]) -> Result<Vec<NewSetting<'a>>, Error> {
     let changed = config.iter().map(|one| setting(one).map(|(key, value)| (key, Some(value))));
     changed.chain(delete_config.iter().map(|key| Ok((key.as_str(), None)))).collect()
 }
@@ -455,9 +453,9 @@ fn alter(
     (partitions, replicas): (Option<i32>, Option<u16>),
     changes: &[NewSetting<'_>],
     dry_run: DryRun,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     if partitions.is_none() && replicas.is_none() && changes.is_empty() {
-        return Err("expected --partitions, --replication-factor, --config or --delete-config".to_owned());
+        return Err("expected --partitions, --replication-factor, --config or --delete-config".into());
     }
     if !changes.is_empty()
         && let Some(wrong) = Admin::new(client).change_settings(
@@ -467,7 +465,7 @@ fn alter(
             dry_run.mode(),
         )?
     {
-        return Err(refusal(name, wrong.error_code, wrong.error_message.as_ref()));
+        return Err(refusal(name, wrong.error_code, wrong.error_message.as_ref()).into());
     }
     if let Some(count) = partitions {
         Admin::new(client).add_partitions(name, count, dry_run.mode())?;
@@ -481,7 +479,7 @@ pub(super) fn change_replication_factor(
     name: &str,
     factor: u16,
     dry_run: DryRun,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let found = metadata(client, &[name.to_owned()])?;
     replication_factor::change(client, name, &found, factor.into(), dry_run)
 }
@@ -499,29 +497,25 @@ fn log_starts(name: &str, starts: &BTreeMap<i32, i64>, dry_run: DryRun, as_json:
 }
 
 /// Refuses a topic that is known to be protected. A deletion needs no permission to read the settings.
-fn check_unprotected(client: &mut Client, name: &str) -> Result<(), String> {
+fn check_unprotected(client: &mut Client, name: &str) -> Result<(), Error> {
     if own_settings(client, name).is_ok_and(|own| is_protected(&own)) {
-        return Err(refusal(name, ErrorCode::PolicyViolation.code(), Some(&protected_message(name).into())));
+        return Err(refusal(name, ErrorCode::PolicyViolation.code(), Some(&protected_message(name).into())).into());
     }
     Ok(())
 }
 
 /// Refuses a topic whose records the broker would not delete.
-fn check_deletable(mut client: Client, name: &str) -> Result<(), String> {
+fn check_deletable(mut client: Client, name: &str) -> Result<(), Error> {
     check_unprotected(&mut client, name)?;
     match Admin::new(&mut client).cleanup_policy(name) {
         Ok(policy) if policy.contains("compact") && !policy.contains("delete") => {
-            return Err(refusal(
-                name,
-                ErrorCode::PolicyViolation.code(),
-                Some(&"its cleanup.policy is only compact".into()),
-            ));
+            return check(name, ErrorCode::PolicyViolation.code(), Some(&"its cleanup.policy is only compact".into()));
         }
         Ok(_) => {}
         // The deletion needs no permission to read the settings.
         Err(why) => note(format_args!("Not checked: the cleanup.policy of {name}: {why}")),
     }
-    Ok(check_writable(client, name)?)
+    check_writable(client, name)
 }
 
 /// Returns where the logs would start if the records before an offset were deleted.
@@ -530,7 +524,7 @@ fn starts_after_deletion(
     name: &str,
     before: i64,
     partitions: &[i32],
-) -> Result<BTreeMap<i32, i64>, String> {
+) -> Result<BTreeMap<i32, i64>, Error> {
     let all = 0..cluster.partitions(name)?.ok_or_else(|| not_hosted("topic", name))?;
     let indexes = if partitions.is_empty() { all.clone().collect() } else { partitions.to_vec() };
     let partitions: Vec<TopicPartition> = indexes.into_iter().map(|index| (name.to_owned(), index)).collect();
@@ -539,18 +533,18 @@ fn starts_after_deletion(
     let start = |at: &TopicPartition| {
         let shown = format!("{name}-{}", at.1);
         match starts.get(at).zip(ends.get(at)) {
-            None if !all.contains(&at.1) => Err(not_hosted("partition", shown)),
-            None => Err(refusal(&shown, ErrorCode::LeaderNotAvailable.code(), None)),
-            Some((_, end)) if before > *end => Err(refusal(&shown, ErrorCode::OffsetOutOfRange.code(), None)),
+            None if !all.contains(&at.1) => Err(not_hosted("partition", shown).into()),
+            None => Err(refusal(&shown, ErrorCode::LeaderNotAvailable.code(), None).into()),
+            Some((_, end)) if before > *end => Err(refusal(&shown, ErrorCode::OffsetOutOfRange.code(), None).into()),
             Some((start, end)) => Ok((at.1, if before == END { *end } else { before.max(*start) })),
         }
     };
     partitions.iter().map(start).collect()
 }
 
-fn delete(client: &mut Client, names: &[String], if_exists: bool, dry_run: DryRun) -> Result<Changes, String> {
+fn delete(client: &mut Client, names: &[String], if_exists: bool, dry_run: DryRun) -> Result<Changes, Error> {
     if let Some(name) = repeated(names.iter().cloned()).first().filter(|_| dry_run.is_on) {
-        return Err(refusal(name, ErrorCode::InvalidRequest.code(), Some(&"Duplicate topic name.".into())));
+        return Err(refusal(name, ErrorCode::InvalidRequest.code(), Some(&"Duplicate topic name.".into())).into());
     }
     let results: Vec<_> = if dry_run.is_on {
         let found = client.call(&metadata_request(names))?.topics;

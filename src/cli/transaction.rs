@@ -7,10 +7,11 @@ use super::terminal::note;
 use crate::dry_run::DryRun;
 use crate::units::{MINUTE_MS, milliseconds};
 use coreline_client::in_words::{not_found, not_hosted, printable};
+use coreline_client::now_ms;
 use coreline_client::transactions::{Description, Filter, Listed, Open, Producer, Transactions};
-use coreline_client::{Trouble, now_ms};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::topic_name::STATE_TOPIC;
+use coreline_formats::{Error, failure};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -192,7 +193,7 @@ fn objects<const N: usize>(headers: &[&str; N], rows: &[[String; N]]) -> String 
 ///
 /// # Errors
 /// Returns a message for the user if the transaction does not exist, or if the broker cannot be reached or returns an error.
-pub(crate) fn run(args: &TransactionArgs) -> Result<String, String> {
+pub(crate) fn run(args: &TransactionArgs) -> Result<String, Error> {
     let mut cluster = Transactions::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?;
     match &args.action {
         Action::List { state, longer_than, pattern } => {
@@ -203,7 +204,7 @@ pub(crate) fn run(args: &TransactionArgs) -> Result<String, String> {
         Action::Describe { ids } => {
             let mut rows = Vec::new();
             for id in ids {
-                let found = cluster.describe(id).map_err(|e| format!("{id}: {e}"))?;
+                let found = cluster.describe(id).map_err(|e| e.about(id))?;
                 let found = found.ok_or_else(|| not_found("transactional id", id))?;
                 rows.push(description_row(&found, now_ms()));
             }
@@ -211,7 +212,7 @@ pub(crate) fn run(args: &TransactionArgs) -> Result<String, String> {
         }
         Action::Producers { topic, partition } => {
             let found = cluster.producers(&(topic.clone(), *partition), None);
-            let found = found.map_err(|why| explained("partition", &format!("{topic}-{partition}"), &why))?;
+            let found = found.map_err(|why| explained("partition", &format!("{topic}-{partition}"), why))?;
             Ok(show(args.common.json, &PRODUCERS, &producer_rows(&found)))
         }
         Action::Abort { id: Some(id), dry_run, .. } => {
@@ -220,25 +221,25 @@ pub(crate) fn run(args: &TransactionArgs) -> Result<String, String> {
                 && cluster.partitions(Some(STATE_TOPIC), None).is_err()
                 && cluster.list(&Filter::default())?.is_empty()
             {
-                return Err(not_found("transactional id", id));
+                return Err(not_found("transactional id", id).into());
             }
-            let known = cluster.describe(id).map_err(|e| format!("{id}: {e}"))?;
+            let known = cluster.describe(id).map_err(|e| e.about(id))?;
             known.ok_or_else(|| not_found("transactional id", id))?;
-            dry_run.or_else(|| cluster.abort_and_fence(id)).map_err(|e| format!("{id}: {e}"))?;
+            dry_run.or_else(|| cluster.abort_and_fence(id)).map_err(|e| e.about(id))?;
             let (verb, is) = (dry_run.words("aborted", "would abort"), dry_run.words("is", "would be"));
             let text = format!("{verb} the open transaction of {id}, if any; its producer {is} fenced");
             Ok(aborted(args.common.json, &json!({ "TransactionalId": id, "Aborted": true }), &text))
         }
         Action::Abort { topic, partition, start_offset, dry_run, .. } => {
             let (Some(topic), Some(partition), Some(offset)) = (topic, partition, start_offset) else {
-                return Err("expected a transactional id, or --topic, --partition and --start-offset".to_owned());
+                return Err("expected a transactional id, or --topic, --partition and --start-offset".into());
             };
             let at = format!("{topic}-{partition}");
             let open = cluster
                 .open_at(&(topic.clone(), *partition), *offset)
-                .map_err(|why| explained("partition", &at, &why))?;
-            let open = open.ok_or_else(|| format!("{at}: no open transaction starts at offset {offset}"))?;
-            dry_run.or_else(|| cluster.abort(&open)).map_err(|e| format!("{at}: {e}"))?;
+                .map_err(|why| explained("partition", &at, why))?;
+            let open = open.ok_or_else(|| failure!("{at}: no open transaction starts at offset {offset}"))?;
+            dry_run.or_else(|| cluster.abort(&open)).map_err(|e| e.about(&at))?;
             let text = format!(
                 "{} the transaction of producer {} in {at}",
                 dry_run.words("aborted", "would abort"),
@@ -256,8 +257,8 @@ pub(crate) fn run(args: &TransactionArgs) -> Result<String, String> {
                     // To ask for the others would end the search.
                     let (partitions, others) =
                         cluster.partitions_with_leader(topic.as_deref()).map_err(|why| match topic {
-                            Some(topic) => explained("topic", topic, &why),
-                            None => why.into(),
+                            Some(topic) => explained("topic", topic, why),
+                            None => why,
                         })?;
                     if others > 0 {
                         note(format_args!("partitions that were not searched, because they have no leader: {others}"));
@@ -273,10 +274,11 @@ pub(crate) fn run(args: &TransactionArgs) -> Result<String, String> {
 }
 
 /// Explains why a request about a topic or a partition has failed.
-fn explained(kind: &str, name: &str, why: &Trouble) -> String {
-    match why {
-        Trouble::Refused(code, _) if *code == ErrorCode::UnknownTopicOrPartition.code() => not_hosted(kind, name),
-        _ => format!("{name}: {why}"),
+fn explained(kind: &str, name: &str, why: Error) -> Error {
+    if why.has_code(ErrorCode::UnknownTopicOrPartition) {
+        why.reworded(|_| not_hosted(kind, name))
+    } else {
+        why.about(name)
     }
 }
 
@@ -294,7 +296,8 @@ mod tests {
 
     #[test]
     fn a_missing_partition_is_recognized_by_its_error_code() {
-        let explain = |code: ErrorCode| explained("partition", "t-0", &Trouble::Refused(code.code(), "No.".to_owned()));
+        let explain =
+            |code: ErrorCode| explained("partition", "t-0", Error::refused(code.code(), "No.")).into_message();
         assert_eq!(explain(ErrorCode::UnknownTopicOrPartition), not_hosted("partition", "t-0"));
         assert_eq!(explain(ErrorCode::TopicAuthorizationFailed), "t-0: No.");
     }

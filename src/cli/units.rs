@@ -2,6 +2,7 @@
 //! has always had for its flag, which the help names.
 
 use coreline_client::in_words::{bytes, counted, parse_bytes};
+use coreline_formats::{Error, failure};
 use jiff::{Span, SpanRelativeTo, Unit};
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -11,18 +12,18 @@ const HOUR_MS: i64 = 60 * MINUTE_MS;
 pub(crate) const DAY_MS: i64 = 24 * HOUR_MS;
 
 /// Parses a duration with units, such as `90s`, `1h30m` or `PT1H30M`, to milliseconds. Days have 24 hours.
-pub(crate) fn parse_duration(text: &str) -> Result<i64, String> {
+pub(crate) fn parse_duration(text: &str) -> Result<i64, Error> {
     // Months and years have no fixed length, so they have no total either.
     let total = |span: Span| span.total((Unit::Millisecond, SpanRelativeTo::days_are_24_hours()));
     let expected = "expected a duration such as 500ms, 30s, 5m, 2h, 7d or PnDTnHnMnS";
     // ISO 8601 allows a decimal comma, which would make 86,400s less than 2 minutes.
     if text.contains(',') {
-        return Err(format!("{expected}, without a comma"));
+        return Err(failure!("{expected}, without a comma"));
     }
     if let Some(ms) = of_one_unit(text.trim()) {
         return Ok(ms);
     }
-    text.trim().parse().and_then(total).map(|ms| ms.round() as i64).map_err(|_| expected.to_owned())
+    text.trim().parse().and_then(total).map(|ms| ms.round() as i64).map_err(|_| expected.into())
 }
 
 /// Parses what `jiff` refuses: fractions of days and weeks, and capital letters. `M` is left out, because it may mean months.
@@ -36,21 +37,21 @@ fn of_one_unit(text: &str) -> Option<i64> {
 }
 
 /// As [`parse_bytes`], also with the units of Kubernetes: `50G` is 50 GB, and `50Gi` is 50 GiB.
-fn parse_size(text: &str) -> Result<u64, String> {
+fn parse_size(text: &str) -> Result<u64, Error> {
     let text = text.trim();
     parse_bytes(&if text.ends_with(['k', 'K', 'M', 'G', 'T', 'i']) { format!("{text}B") } else { text.to_owned() })
 }
 
 /// As [`parse_duration`], for how long ago something was. A negative one would lead into the future.
-pub(crate) fn parse_age(text: &str) -> Result<i64, String> {
+pub(crate) fn parse_age(text: &str) -> Result<i64, Error> {
     match parse_duration(text)? {
-        ..0 => Err("expected a duration such as 2h, without a minus sign or `ago`".to_owned()),
+        ..0 => Err("expected a duration such as 2h, without a minus sign or `ago`".into()),
         ms => Ok(ms),
     }
 }
 
 /// Parses a duration to milliseconds. A number without a unit counts in units of `bare_ms`.
-pub(crate) fn milliseconds(text: &str, bare_ms: i64) -> Result<i64, String> {
+pub(crate) fn milliseconds(text: &str, bare_ms: i64) -> Result<i64, Error> {
     match text.trim().parse::<f64>() {
         Ok(number) if number.is_finite() => Ok((number * bare_ms as f64).round() as i64),
         _ => parse_duration(text),
@@ -58,26 +59,26 @@ pub(crate) fn milliseconds(text: &str, bare_ms: i64) -> Result<i64, String> {
 }
 
 /// Returns a parser of durations within a range of seconds. A number without a unit counts seconds.
-pub(crate) fn duration(seconds: RangeInclusive<u64>) -> impl Fn(&str) -> Result<Duration, String> + Clone {
+pub(crate) fn duration(seconds: RangeInclusive<u64>) -> impl Fn(&str) -> Result<Duration, Error> + Clone {
     move |text| {
         let (least, most) = (*seconds.start(), *seconds.end());
         let parsed = u64::try_from(milliseconds(text, 1000)?).ok().map(Duration::from_millis);
         let valid = parsed.filter(|parsed| (Duration::from_secs(least)..=Duration::from_secs(most)).contains(parsed));
         valid.ok_or_else(|| match most {
-            u64::MAX => format!("expected at least {least}s"),
-            _ => format!("expected {least}s to {most}s"),
+            u64::MAX => failure!("expected at least {least}s"),
+            _ => failure!("expected {least}s to {most}s"),
         })
     }
 }
 
 /// Parses a size. Where `T` is signed, it may be a negative number, which Kafka's tools read as "no limit".
-pub(crate) fn size<T: TryFrom<u64> + std::str::FromStr>(text: &str) -> Result<T, String> {
-    text.parse().or_else(|_| T::try_from(parse_size(text)?).map_err(|_| "the size is too large".to_owned()))
+pub(crate) fn size<T: TryFrom<u64> + std::str::FromStr>(text: &str) -> Result<T, Error> {
+    text.parse().or_else(|_| T::try_from(parse_size(text)?).map_err(|_| failure!("the size is too large")))
 }
 
 /// Parses `KEY=VALUE`, a setting of a topic or a broker. A duration or a size with a unit becomes the number that the broker
 /// expects, if the key names the unit. All other values are left to the broker.
-pub(crate) fn setting(text: &str) -> Result<(&str, String), String> {
+pub(crate) fn setting(text: &str) -> Result<(&str, String), Error> {
     // The text may be a password without its key.
     let (key, value) = text.split_once('=').ok_or("expected a setting as KEY=VALUE")?;
     let number = match Measure::of(key).filter(|_| value.trim().parse::<f64>().is_err()) {

@@ -13,6 +13,7 @@ use coreline_client::{Admin, check_code};
 use coreline_connection::{Client, ConnectOptions};
 use coreline_formats::protocol::close_connections::{self, CloseConnectionsRequest};
 use coreline_formats::text::decode;
+use coreline_formats::{Error, failure};
 use coreline_security::Secret;
 use coreline_security::protocol::ScramHash;
 use coreline_security::scram::ITERATIONS;
@@ -94,21 +95,21 @@ struct PasswordArgs {
     dry_run: DryRun,
 }
 
-fn parse_mechanism(text: &str) -> Result<ScramHash, String> {
+fn parse_mechanism(text: &str) -> Result<ScramHash, Error> {
     let found = ScramHash::ALL.iter().copied().find(|hash| hash.name().eq_ignore_ascii_case(text));
-    found.ok_or_else(|| "expected SCRAM-SHA-256 or SCRAM-SHA-512".to_owned())
+    found.ok_or_else(|| "expected SCRAM-SHA-256 or SCRAM-SHA-512".into())
 }
 
-fn parse_iterations(text: &str) -> Result<NonZeroU32, String> {
+fn parse_iterations(text: &str) -> Result<NonZeroU32, Error> {
     let valid = text.parse().ok().filter(|iterations: &NonZeroU32| ITERATIONS.contains(&iterations.get()));
-    valid.ok_or_else(|| format!("expected a number from {} to {}", ITERATIONS.start(), ITERATIONS.end()))
+    valid.ok_or_else(|| failure!("expected a number from {} to {}", ITERATIONS.start(), ITERATIONS.end()))
 }
 
 /// Runs the command. Returns its output.
 ///
 /// # Errors
 /// Returns a message for the user if an argument is invalid, or if the broker cannot be reached or returns an error.
-pub(crate) fn run(args: &UserArgs) -> Result<String, String> {
+pub(crate) fn run(args: &UserArgs) -> Result<String, Error> {
     let mut client = args.common.connect(TIMEOUT)?;
     let (name, done, mechanisms) = match &args.action {
         Action::List => return Ok(listed(&Admin::new(&mut client).users(&[])?, args.common.json)),
@@ -131,7 +132,7 @@ pub(crate) fn run(args: &UserArgs) -> Result<String, String> {
             let known = Admin::new(&mut client).credentials(name)?.ok_or_else(|| unknown(name))?;
             let deleted = chosen(mechanism, &known);
             if let Some(hash) = deleted.iter().find(|hash| known.iter().all(|(known, _)| *known != Some(**hash))) {
-                return Err(format!("{} for user {}", not_found("credential", hash.name()), printable(name)));
+                return Err(failure!("{} for user {}", not_found("credential", hash.name()), printable(name)));
             }
             dry_run.or_else(|| Admin::new(&mut client).delete_credentials(name, &deleted))?;
             (name, dry_run.words("Deleted", "Would delete"), deleted)
@@ -149,14 +150,14 @@ fn dedicated_controllers(
     client: &mut Client,
     brokers: &[NodeClient],
     options: &ConnectOptions,
-) -> Result<Vec<NodeClient>, String> {
+) -> Result<Vec<NodeClient>, Error> {
     let quorum = Quorum::describe_patiently(client)?;
     let ids = quorum.listeners.keys().filter(|id| brokers.iter().all(|broker| broker.id != **id));
     Ok(ids.filter_map(|id| Some(NodeClient::new(*id, quorum.address_of(*id)?, options.clone()))).collect())
 }
 
 /// Fails if a node cannot be asked, even a fenced one: it may still serve the user.
-fn disconnect(common: &CommonArgs, client: &mut Client, args: &DisconnectArgs) -> Result<String, String> {
+fn disconnect(common: &CommonArgs, client: &mut Client, args: &DisconnectArgs) -> Result<String, Error> {
     const ADVICE: &str = "give the settings of the controller listener in --controller-config, or add --brokers-only";
     let (name, dry_run) = (args.name.strip_prefix("User:").unwrap_or(&args.name), args.dry_run);
     let request = CloseConnectionsRequest::new(&format!("User:{name}"), dry_run.is_on);
@@ -172,8 +173,8 @@ fn disconnect(common: &CommonArgs, client: &mut Client, args: &DisconnectArgs) -
     }
     let results = on_each(&mut nodes, |node| {
         let response = node.client()?.call_version(&request, close_connections::VERSION);
-        let response = response.map_err(|why| format!("{why} (it may run an older version)"))?;
-        Ok(check_code(response.error_code, None).map(|()| response.connections)?)
+        let response = response.map_err(|why| failure!("{why} (it may run an older version)"))?;
+        check_code(response.error_code, None).map(|()| response.connections)
     });
     let count: i64 = results.iter().flatten().sum();
     let done = format!(
@@ -191,24 +192,24 @@ fn disconnect(common: &CommonArgs, client: &mut Client, args: &DisconnectArgs) -
     }
     let kind = if nodes.len() == broker_count { "broker" } else { "node" };
     match joined(failures, "; ") {
-        failed if !failed.is_empty() => Err(format!("{failed}. {done} on the other {kind}s")),
+        failed if !failed.is_empty() => Err(failure!("{failed}. {done} on the other {kind}s")),
         _ if common.json => Ok(format!("{}\n", json!({ "name": name, "connections": count }))),
         _ => Ok(format!("{done} on {}.\n", counted(nodes.len(), kind))),
     }
 }
 
-fn unknown(name: &str) -> String {
-    not_found("user", name) + "; 'coreline user list' shows all users"
+fn unknown(name: &str) -> Error {
+    failure!("{}; 'coreline user list' shows all users", not_found("user", name))
 }
 
 /// Returns the mechanisms that have the new password.
-fn set_password(client: &mut Client, args: &PasswordArgs, is_new: bool) -> Result<Vec<ScramHash>, String> {
+fn set_password(client: &mut Client, args: &PasswordArgs, is_new: bool) -> Result<Vec<ScramHash>, Error> {
     let name = &args.name;
     if is_new && name.starts_with("User:") {
-        return Err(format!("{name:?} is a principal: give the name of the user without User:"));
+        return Err(failure!("{name:?} is a principal: give the name of the user without User:"));
     }
     let known = match (Admin::new(client).credentials(name)?, is_new) {
-        (Some(_), true) => return Err(format!("user {name:?} already exists; use 'coreline user set-password'")),
+        (Some(_), true) => return Err(failure!("user {name:?} already exists; use 'coreline user set-password'")),
         (None, false) => return Err(unknown(name)),
         (known, _) => known.unwrap_or_default(),
     };
@@ -223,7 +224,7 @@ fn set_password(client: &mut Client, args: &PasswordArgs, is_new: bool) -> Resul
 }
 
 /// There is no flag for the password itself: other users of the machine, and the history of the shell, would see it.
-fn read_password(args: &PasswordArgs) -> Result<Secret, String> {
+fn read_password(args: &PasswordArgs) -> Result<Secret, Error> {
     let read = |input: &mut dyn Read| {
         let mut bytes = Vec::new();
         input.take(PASSWORD_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(|cause| cause.to_string())?;
@@ -231,31 +232,31 @@ fn read_password(args: &PasswordArgs) -> Result<Secret, String> {
     };
     match &args.password_file {
         Some(path) => std::fs::File::open(path)
-            .map_err(|cause| cause.to_string())
+            .map_err(|cause| failure!("{cause}"))
             .and_then(|mut file| read(&mut file))
-            .map_err(|why| format!("{}: {why}", path.display())),
+            .map_err(|why| why.about(path.display())),
         None if std::io::stdin().is_terminal() => {
             let typed = terminal::read_hidden("Password: ")?;
             if typed != terminal::read_hidden("Password again: ")? {
-                return Err("the two passwords differ".to_owned());
+                return Err("the two passwords differ".into());
             }
             password_in(typed.as_bytes())
         }
-        None => read(&mut std::io::stdin()).map_err(|why| format!("standard input: {why}")),
+        None => read(&mut std::io::stdin()).map_err(|why| why.about("standard input")),
     }
 }
 
-fn password_in(bytes: &[u8]) -> Result<Secret, String> {
+fn password_in(bytes: &[u8]) -> Result<Secret, Error> {
     if bytes.len() > PASSWORD_BYTES_MAX {
-        return Err(format!("expected a password of at most {PASSWORD_BYTES_MAX} bytes"));
+        return Err(failure!("expected a password of at most {PASSWORD_BYTES_MAX} bytes"));
     }
     let text = decode(bytes).map_err(|error| error.to_string())?;
     match text.split(['\r', '\n']).filter(|line| !line.trim().is_empty()).collect::<Vec<_>>()[..] {
-        [] => Err("expected a password, but found nothing".to_owned()),
+        [] => Err("expected a password, but found nothing".into()),
         // Nobody sees such a space in an editor, and the user could then not authenticate.
-        [line] if line != line.trim() => Err("the password begins or ends with white space: remove it".to_owned()),
+        [line] if line != line.trim() => Err("the password begins or ends with white space: remove it".into()),
         [line] => Ok(Secret::new(line)),
-        _ => Err("expected one line of text with the password".to_owned()),
+        _ => Err("expected one line of text with the password".into()),
     }
 }
 
@@ -290,7 +291,7 @@ mod tests {
             assert!(password_in(saved).is_ok_and(|password| password.is("pä ss".as_bytes())), "{saved:?}");
         }
         for wrong in ["", "\n", "hunter2\nhunter3\n", "hunter2 \n", "hunter2\0", &"hunter2".repeat(1000)] {
-            assert!(password_in(wrong.as_bytes()).is_err_and(|why| !why.contains("hunter")), "{wrong:?}");
+            assert!(password_in(wrong.as_bytes()).is_err_and(|why| !why.message().contains("hunter")), "{wrong:?}");
         }
     }
 }

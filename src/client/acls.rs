@@ -1,7 +1,8 @@
 //! Lists, creates and deletes ACLs.
 
-use super::{Admin, Trouble, str_bytes};
+use super::{Admin, str_bytes};
 use coreline_connection::ClientResult;
+use coreline_formats::Error;
 use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind};
 use coreline_security::{Acl, Principal};
 use kafka_protocol::messages::create_acls_request::AclCreation;
@@ -120,7 +121,7 @@ pub fn binding_of(acl: &Acl) -> (Resource, Entry) {
 
 impl Admin<'_> {
     /// Returns the ACLs of some resources; of all if none is named.
-    pub fn describe_acls(&mut self, wanted: &BTreeSet<Resource>, explain: Explain) -> Result<Bindings, Trouble> {
+    pub fn describe_acls(&mut self, wanted: &BTreeSet<Resource>, explain: Explain) -> Result<Bindings, Error> {
         let all = DescribeAclsRequest::default()
             .with_resource_type_filter(ANY)
             .with_resource_name_filter(None)
@@ -140,7 +141,7 @@ impl Admin<'_> {
         for request in requests {
             let response = self.client.call(&request)?;
             if response.error_code != 0 {
-                return Err(Trouble::Refused(
+                return Err(Error::refused(
                     response.error_code,
                     explain(response.error_code, response.error_message.as_deref()),
                 ));
@@ -181,11 +182,11 @@ impl Admin<'_> {
         resource: &Resource,
         entries: &BTreeSet<Entry>,
         explain: Explain,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), Error> {
         let acls: Vec<_> = entries.iter().map(|entry| (resource, entry)).collect();
         let refused = self.create_each_acl(&acls)?.into_iter().find(|result| result.error_code != 0);
         refused.map_or(Ok(()), |refused| {
-            Err(Trouble::Refused(refused.error_code, explain(refused.error_code, refused.error_message.as_deref())))
+            Err(Error::refused(refused.error_code, explain(refused.error_code, refused.error_message.as_deref())))
         })
     }
 
@@ -214,14 +215,14 @@ impl Admin<'_> {
         resource: &Resource,
         entries: &BTreeSet<Entry>,
         explain: Explain,
-    ) -> Result<Vec<(Resource, Entry)>, Trouble> {
+    ) -> Result<Vec<(Resource, Entry)>, Error> {
         let filters = if entries.is_empty() {
             vec![(resource, None)]
         } else {
             entries.iter().map(|entry| (resource, Some(entry))).collect()
         };
         let check = |code, message: &Option<StrBytes>| {
-            if code == 0 { Ok(()) } else { Err(Trouble::Refused(code, explain(code, message.as_deref()))) }
+            if code == 0 { Ok(()) } else { Err(Error::refused(code, explain(code, message.as_deref()))) }
         };
         let mut deleted = Vec::new();
         for result in self.delete_each_acl(&filters)? {

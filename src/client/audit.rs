@@ -1,11 +1,12 @@
 //! Searches the audit log, for `coreline audit` and the console.
 
+use super::ClusterAccess;
 use super::leaders::{Leaders, trouble};
 use super::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader, Start};
-use super::{ClusterAccess, Trouble};
 use coreline_connection::OffsetSpec;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::topic_name::AUDIT_TOPIC;
+use coreline_formats::{Error, failure};
 use serde_json::Value;
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -148,7 +149,7 @@ pub fn search(
     filter: &Filter,
     limit: usize,
     may_go_on: impl Fn() -> bool,
-) -> Result<Found, Trouble> {
+) -> Result<Found, Error> {
     let mut leaders = Leaders::connect(&access.servers, &access.options)?;
     match leaders.refresh(Some(&[AUDIT_TOPIC]))?.topics.get(AUDIT_TOPIC) {
         Some(topic) if topic.internal => {}
@@ -168,7 +169,7 @@ pub fn search(
     let (mut found, mut last_ms) = (Found::default(), filter.since_ms);
     while !reader.at_end() {
         if reader.outage() > OUTAGE_MAX {
-            return Err(format!("the leader of {AUDIT_TOPIC} does not respond: see `coreline status`").into());
+            return Err(failure!("the leader of {AUDIT_TOPIC} does not respond: see `coreline status`"));
         }
         if !may_go_on() {
             found.stopped_at_ms = Some(last_ms);
@@ -177,7 +178,7 @@ pub fn search(
         for record in reader.poll(WAIT)?.into_iter().flat_map(|part| part.records) {
             let event = record.value.as_deref().and_then(|value| Event::parse(std::str::from_utf8(value).ok()?));
             let event =
-                event.ok_or_else(|| format!("offset {} of {AUDIT_TOPIC} is not an audit event", record.offset))?;
+                event.ok_or_else(|| failure!("offset {} of {AUDIT_TOPIC} is not an audit event", record.offset))?;
             last_ms = event.time_ms;
             found.add(event, filter, limit);
         }

@@ -2,8 +2,9 @@
 
 use super::each_node::NodeClient;
 use super::in_words::{bytes, counted};
-use super::{Admin, ClusterAccess, Trouble, check_coreline};
+use super::{Admin, ClusterAccess, check_coreline};
 use coreline_connection::{Client, host_port};
+use coreline_formats::Error;
 use coreline_formats::protocol::balance::{
     Action, AlterBalanceRequest, DescribeBalanceRequest, DescribeBalanceResponse, MoveRow, Moves, Scope,
 };
@@ -20,7 +21,7 @@ pub struct Balancer {
 impl Balancer {
     /// Finds the brokers. The one that runs the balancer is asked if possible, because it
     /// knows which partitions have just moved.
-    pub fn connect(access: &ClusterAccess) -> Result<Self, String> {
+    pub fn connect(access: &ClusterAccess) -> Result<Self, Error> {
         let mut all = Admin::new(&mut Client::connect(&access.servers, &access.options)?).describe_brokers()?.brokers;
         all.sort_by_key(|broker| (broker.is_fenced, broker.broker_id.0));
         let nodes =
@@ -29,7 +30,7 @@ impl Balancer {
     }
 
     /// Sends a request to one broker after the other, until one responds. All requests of the balancer may be repeated.
-    fn call<Q: Request>(&mut self, request: &Q) -> Result<Q::Response, String> {
+    fn call<Q: Request>(&mut self, request: &Q) -> Result<Q::Response, Error> {
         let mut first_error = None;
         for _ in 0..self.brokers.len() {
             match self.brokers[0].call(request) {
@@ -38,24 +39,19 @@ impl Balancer {
             }
             self.brokers.rotate_left(1);
         }
-        Err(first_error.unwrap_or_else(|| "the cluster has no brokers".to_owned()))
+        Err(first_error.unwrap_or_else(|| "the cluster has no brokers".into()))
     }
 
     /// Returns the brokers with rates over a window, the moves in progress, and a plan. `broker` is that of
     /// [`Scope::Decommission`].
-    pub fn describe(
-        &mut self,
-        scope: Scope,
-        broker: i32,
-        window: Duration,
-    ) -> Result<DescribeBalanceResponse, Trouble> {
+    pub fn describe(&mut self, scope: Scope, broker: i32, window: Duration) -> Result<DescribeBalanceResponse, Error> {
         let window_ms = i32::try_from(window.as_millis()).unwrap_or(i32::MAX);
         let response = self.call(&DescribeBalanceRequest { scope: scope as i8, broker, window_ms })?;
         check_coreline(response.error_code, response.error_message.as_deref()).map(|()| response)
     }
 
     /// Asks for an action, or only checks it. Returns true if it has changed something.
-    pub fn alter(&mut self, action: Action, broker: i32, validate_only: bool) -> Result<bool, Trouble> {
+    pub fn alter(&mut self, action: Action, broker: i32, validate_only: bool) -> Result<bool, Error> {
         let response = self.call(&AlterBalanceRequest { action: action as i8, broker, validate_only })?;
         check_coreline(response.error_code, response.error_message.as_deref()).map(|()| response.has_changed)
     }

@@ -4,12 +4,13 @@ use super::in_words::not_found;
 use super::log_dirs::Destination;
 use super::settings::Kind;
 use super::topic_changes::Mode;
-use super::{Admin, Trouble, error_reason, grouped};
+use super::{Admin, error_reason, grouped, refused_with_reason};
 use coreline_cluster::disks::ALL_REPLICAS_TAG;
 use coreline_config::deletion::MIN_FREE_PERCENT;
 use coreline_config::{CORDONED_KEY, is_same_path};
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::{Error, failure};
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -97,12 +98,13 @@ fn replicas_of(results: &[DescribeLogDirsResult]) -> Vec<Replica> {
 
 impl Disks {
     /// Asks a broker. The cordons are read last, so whoever sees the moves of a cancelled drain end also sees its cordon gone.
-    pub fn read(broker: i32, client: &mut Client) -> Result<Self, Trouble> {
+    pub fn read(broker: i32, client: &mut Client) -> Result<Self, Error> {
         let response = Admin::new(client).describe_all_replicas()?;
         if response.error_code != 0 {
-            return Err(Trouble::with_reason(response.error_code, None));
+            return Err(refused_with_reason(response.error_code, None));
         }
-        let all = Admin::new(client).settings(Kind::Broker, &broker.to_string()).map_err(Trouble::Passing)?;
+        let all = Admin::new(client).settings(Kind::Broker, &broker.to_string());
+        let all = all.map_err(|why| Error::transient(why.into_message()))?;
         let setting = |key: &str| {
             all.iter().find(|one| one.name.as_str() == key).and_then(|one| one.value.as_deref()).unwrap_or_default()
         };
@@ -133,12 +135,12 @@ impl Disks {
     }
 
     /// Returns the position of the directory that a user has named.
-    pub fn find(&self, path: &Path) -> Result<usize, String> {
+    pub fn find(&self, path: &Path) -> Result<usize, Error> {
         let is_named =
             |dir: &Directory| [&dir.path, &dir.configured].iter().any(|own| is_same_path(Path::new(own), path));
         self.dirs.iter().position(is_named).ok_or_else(|| {
             let known = Vec::from_iter(self.dirs.iter().map(|dir| dir.path.as_str())).join(", ");
-            format!("{}: broker {} has {known}", not_found("log directory", path.display()), self.broker)
+            failure!("{}: broker {} has {known}", not_found("log directory", path.display()), self.broker)
         })
     }
 
@@ -159,16 +161,16 @@ impl Disks {
     }
 
     /// Sets `cordoned.log.dirs`, or resets it to the value in the broker's file.
-    pub fn set_cordons(&self, client: &mut Client, value: Option<&str>, mode: Mode) -> Result<(), String> {
+    pub fn set_cordons(&self, client: &mut Client, value: Option<&str>, mode: Mode) -> Result<(), Error> {
         let (name, change) = (self.broker.to_string(), std::iter::once((CORDONED_KEY, value)));
         match Admin::new(client).change_settings(Kind::Broker, &name, change, mode)? {
             None => Ok(()),
-            Some(refused) => Err(error_reason(refused.error_code, refused.error_message.as_deref())),
+            Some(refused) => Err(error_reason(refused.error_code, refused.error_message.as_deref()).into()),
         }
     }
 
     /// Asks the broker for moves. One to the directory that has the replica cancels an earlier one.
-    pub fn request(&self, client: &mut Client, moves: &[Move<'_>]) -> Result<(), Trouble> {
+    pub fn request(&self, client: &mut Client, moves: &[Move<'_>]) -> Result<(), Error> {
         for some in moves.chunks(MOVES_PER_REQUEST) {
             let dirs = grouped(some.iter().map(|(replica, to)| (*to, (replica.topic.as_str(), replica.index))));
             let dirs =
@@ -182,7 +184,7 @@ impl Disks {
                         _ => {
                             let (name, why) = (topic.topic_name.0.as_str(), error_reason(partition.error_code, None));
                             let text = format!("failed to move {name}-{}: {why}", partition.partition_index);
-                            return Err(Trouble::Refused(partition.error_code, text));
+                            return Err(Error::refused(partition.error_code, text));
                         }
                     }
                 }

@@ -2,8 +2,9 @@
 
 use super::each_node::{NodeClient, on_each};
 use super::leaders::Leaders;
-use super::{RETRY, Trouble, check_code, error_reason};
+use super::{RETRY, check_code, error_reason, refused_with_reason};
 use coreline_connection::{Cause, Client, ClientResult, Cluster, ConnectOptions, CoordinatorKind, host_port, retry};
+use coreline_formats::Error;
 use kafka_protocol::protocol::Request;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -26,8 +27,8 @@ pub(crate) struct CoordinatorClients {
     found: BTreeMap<String, (String, i32)>,
 }
 
-fn is_outage<T>(result: &Result<T, Trouble>) -> bool {
-    matches!(result, Err(Trouble::Passing(_)))
+fn is_outage<T>(result: &Result<T, Error>) -> bool {
+    result.as_ref().is_err_and(Error::is_transient)
 }
 
 fn is_retriable(code: i16) -> bool {
@@ -40,29 +41,29 @@ impl CoordinatorClients {
         servers: &str,
         kind: CoordinatorKind,
         options: impl Into<ConnectOptions>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         let options = options.into();
         let patience = options.response_timeout;
         Ok(Self { kind, connections: Leaders::connect(servers, options)?, patience, found: BTreeMap::new() })
     }
 
-    /// Makes requests return [`Trouble::Passing`] at once, instead of repeating them.
+    /// Makes requests return a transient error at once, instead of repeating them.
     pub(crate) fn do_not_repeat(&mut self) {
         self.patience = Duration::ZERO;
     }
 
     /// Requests the metadata of some topics, or of all if `topics` is `None`.
-    pub(crate) fn metadata(&mut self, topics: Option<&[&str]>) -> Result<Cluster, Trouble> {
+    pub(crate) fn metadata(&mut self, topics: Option<&[&str]>) -> Result<Cluster, Error> {
         Ok(self.connections.call_any_again(|client| client.metadata(topics))?)
     }
 
     /// Returns the `host:port` of each broker, by node id.
-    pub(crate) fn brokers(&mut self) -> Result<BTreeMap<i32, String>, Trouble> {
+    pub(crate) fn brokers(&mut self) -> Result<BTreeMap<i32, String>, Error> {
         Ok(self.metadata(Some(&[]))?.nodes.into_iter().map(|n| (n.id, n.address)).collect())
     }
 
     /// Finds the coordinator of a group id or transactional id. Returns its `host:port` and node id.
-    pub(crate) fn coordinator(&mut self, key: &str) -> Result<(String, i32), Trouble> {
+    pub(crate) fn coordinator(&mut self, key: &str) -> Result<(String, i32), Error> {
         retry(Instant::now() + self.patience, RETRY, || self.find(key), is_outage)
     }
 
@@ -71,7 +72,7 @@ impl CoordinatorClients {
         self.found.insert(key.to_owned(), coordinator);
     }
 
-    fn find(&mut self, key: &str) -> Result<(String, i32), Trouble> {
+    fn find(&mut self, key: &str) -> Result<(String, i32), Error> {
         if let Some(found) = self.found.get(key) {
             return Ok(found.clone());
         }
@@ -79,7 +80,7 @@ impl CoordinatorClients {
         let found = self.connections.call_any_again(|client| client.find_coordinator(kind, key))?;
         if found.error_code != 0 {
             let (code, why) = (found.error_code, error_reason(found.error_code, found.error_message.as_deref()));
-            return Err(if is_retriable(code) { Trouble::Passing(why) } else { Trouble::Refused(code, why) });
+            return Err(if is_retriable(code) { Error::transient(why) } else { Error::refused(code, why) });
         }
         let place = (host_port(&found.host, found.port), found.node_id.0);
         self.found.insert(key.to_owned(), place.clone());
@@ -93,7 +94,7 @@ impl CoordinatorClients {
         request: &Q,
         code: impl Fn(&Q::Response) -> i16 + Sync,
         silent: Option<&mut Silent>,
-    ) -> Result<Responses<Q>, Trouble>
+    ) -> Result<Responses<Q>, Error>
     where
         Q::Response: Send,
     {
@@ -111,14 +112,14 @@ impl CoordinatorClients {
         let mut nodes = Vec::from_iter(brokers.into_iter().map(|(id, at)| NodeClient::new(id, at, options.clone())));
         let deadline = Instant::now() + PARTIAL_WITHIN;
         let results = on_each(&mut nodes, |node| {
-            let attempt = || -> Result<Q::Response, String> { Ok(node.client()?.call(request)?) };
+            let attempt = || -> Result<Q::Response, Error> { Ok(node.client()?.call(request)?) };
             let response = retry(deadline, RETRY, attempt, |it| it.as_ref().is_ok_and(|it| is_retriable(code(it))))?;
-            if code(&response) == 0 { Ok(response) } else { Err(error_reason(code(&response), None)) }
+            if code(&response) == 0 { Ok(response) } else { Err(refused_with_reason(code(&response), None)) }
         });
         for (node, result) in nodes.into_iter().zip(results) {
             match result {
                 Ok(response) => responses.push((node.id, node.address, response)),
-                Err(why) => drop(silent.insert(node.id, why)),
+                Err(why) => drop(silent.insert(node.id, why.into_message())),
             }
         }
         Ok(responses)
@@ -131,7 +132,7 @@ impl CoordinatorClients {
         address: &str,
         mut call: impl FnMut(&mut Client) -> ClientResult<T>,
         code: impl Fn(&T) -> i16,
-    ) -> Result<T, Trouble> {
+    ) -> Result<T, Error> {
         let deadline = Instant::now() + self.patience;
         let attempt = || self.connections.call_at(address, &mut call);
         retry(deadline, RETRY, attempt, |response| response.as_ref().is_ok_and(|response| is_retriable(code(response))))
@@ -144,19 +145,19 @@ impl CoordinatorClients {
         key: &str,
         mut call: impl FnMut(&mut Client) -> ClientResult<T>,
         code: impl Fn(&T) -> i16,
-    ) -> Result<T, Trouble> {
+    ) -> Result<T, Error> {
         let deadline = Instant::now() + self.patience;
         let attempt = || {
             let (address, _) = self.coordinator(key)?;
-            let trouble = match self.connections.call_at(&address, &mut call) {
+            let error = match self.connections.call_at(&address, &mut call) {
                 Ok(response) if is_retriable(code(&response)) => {
-                    Trouble::Passing(format!("{key}: {}", error_reason(code(&response), None)))
+                    Error::transient(format!("{key}: {}", error_reason(code(&response), None)))
                 }
                 Ok(response) => return Ok(response),
-                Err(trouble) => trouble,
+                Err(error) => error,
             };
             self.found.remove(key);
-            Err(trouble)
+            Err(error)
         };
         retry(deadline, RETRY, attempt, is_outage)
     }

@@ -7,6 +7,7 @@ use super::in_words::printable;
 use super::status::Broker;
 use coreline_config::shared_defaults::{BrokerDefaults, Difference, differences, overridden_differences};
 use coreline_connection::ConnectOptions;
+use coreline_formats::Error;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -41,12 +42,12 @@ impl DifferingDefaults {
         Self::compare(told)
     }
 
-    fn compare(responses: impl Iterator<Item = (i32, Result<BrokerDefaults, String>)>) -> Self {
+    fn compare(responses: impl Iterator<Item = (i32, Result<BrokerDefaults, Error>)>) -> Self {
         let (mut known, mut unknown) = (BTreeMap::new(), BTreeMap::new());
         for (id, response) in responses {
             match response {
                 Ok(defaults) => drop(known.insert(id, defaults)),
-                Err(why) => drop(unknown.insert(id, why)),
+                Err(why) => drop(unknown.insert(id, why.into_message())),
             }
         }
         Self { differences: differences(&known), overridden: overridden_differences(&known), unknown }
@@ -110,7 +111,7 @@ mod tests {
     use super::*;
     use coreline_config::{BrokerConfig, DynamicValues};
 
-    fn with(key: &str, value: &str) -> Result<BrokerDefaults, String> {
+    fn with(key: &str, value: &str) -> Result<BrokerDefaults, Error> {
         let config = BrokerConfig::from_settings([(key.to_owned(), value.to_owned())]).expect("valid");
         BrokerDefaults::of(&config, DynamicValues::default())
     }
@@ -119,7 +120,7 @@ mod tests {
     fn a_difference_is_named_with_its_brokers_and_so_is_a_broker_that_was_not_compared() {
         let same = [with("log.retention.hours", "-1"), with("log.retention.ms", "-1")];
         assert_eq!(DifferingDefaults::compare((1..).zip(same.clone())).lines(), [""; 0]);
-        let all = same.into_iter().chain([with("fetch.max.bytes", "9999"), Err("refused".to_owned())]);
+        let all = same.into_iter().chain([with("fetch.max.bytes", "9999"), Err("refused".into())]);
         let found = DifferingDefaults::compare((1..).zip(all));
         let first = "log.retention.ms differs: -1 on brokers 1, 2; 604800000 on broker 3";
         assert_eq!(found.lines(), [first, &format!("  {ADVICE}"), "not compared on broker 4: refused"]);

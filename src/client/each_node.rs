@@ -4,6 +4,7 @@ use super::{Admin, ClusterAccess};
 use coreline_connection::{Client, ClientError, ConnectOptions, host_port};
 use coreline_formats::protocol::describe_health::{DescribeHealthRequest, ProblemRow, WARNING};
 use coreline_formats::protocol::describe_node::DescribeNodeRequest;
+use coreline_formats::{Error, failure};
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::protocol::Request;
 use std::io::ErrorKind;
@@ -26,28 +27,28 @@ impl NodeClient {
     }
 
     /// Returns the connection, for requests of Kafka's protocol.
-    pub fn client(&mut self) -> Result<&mut Client, String> {
+    pub fn client(&mut self) -> Result<&mut Client, Error> {
         let client = self.client.take().map_or_else(|| Client::connect(&self.address, &self.options), Ok)?;
         Ok(self.client.insert(client))
     }
 
     /// Sends a request of Coreline's own. After an error, the next call connects again.
-    pub fn call<Q: Request>(&mut self, request: &Q) -> Result<Q::Response, String> {
+    pub fn call<Q: Request>(&mut self, request: &Q) -> Result<Q::Response, Error> {
         self.call_version(request, 0)
     }
 
     /// As [`Self::call`], in a later version.
-    pub fn call_version<Q: Request>(&mut self, request: &Q, version: i16) -> Result<Q::Response, String> {
+    pub fn call_version<Q: Request>(&mut self, request: &Q, version: i16) -> Result<Q::Response, Error> {
         let is_new = self.client.is_none();
         let result = self.client()?.call_version(request, version);
         result.map_err(|error| {
             self.client = None;
-            let ClientError::Io { cause, .. } = error else { return error.to_string() };
+            let ClientError::Io { cause, .. } = error else { return Error::from(error) };
             let is_closed = matches!(cause.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset);
             if is_new && is_closed {
                 return self.explain_closed();
             }
-            format!("no response from {}: {cause}", self.address)
+            failure!("no response from {}: {cause}", self.address)
         })
     }
 
@@ -58,18 +59,18 @@ impl NodeClient {
     }
 
     /// Explains why a node has closed a new connection: that is how Kafka's protocol refuses an unknown API.
-    fn explain_closed(&self) -> String {
+    fn explain_closed(&self) -> Error {
         let described = Client::connect(&self.address, &self.options)
             .and_then(|mut client| client.call_version(&DescribeNodeRequest, 0));
         let address = &self.address;
         match described {
             Ok(node) => {
-                format!(
+                failure!(
                     "{address} runs a build of Coreline {} that does not support this request: upgrade it",
                     node.version
                 )
             }
-            Err(_) => format!(
+            Err(_) => failure!(
                 "{address} closed the connection: it is not a Coreline node, or its version does not support this request"
             ),
         }
@@ -78,7 +79,7 @@ impl NodeClient {
 
 /// Returns the brokers of a cluster in the order of their ids, including the fenced ones; only those in `only` unless that
 /// is empty.
-pub fn brokers(access: &ClusterAccess, only: &[i32]) -> Result<Vec<NodeClient>, String> {
+pub fn brokers(access: &ClusterAccess, only: &[i32]) -> Result<Vec<NodeClient>, Error> {
     let all = Admin::new(&mut Client::connect(&access.servers, &access.options)?).describe_brokers()?.brokers;
     let node = |broker: &DescribeClusterBroker| NodeClient {
         is_fenced: broker.is_fenced,
@@ -88,7 +89,11 @@ pub fn brokers(access: &ClusterAccess, only: &[i32]) -> Result<Vec<NodeClient>, 
     nodes.sort_by_key(|node| node.id);
     if let Some(unknown) = only.iter().find(|id| nodes.iter().all(|node| node.id != **id)) {
         let known: Vec<String> = nodes.iter().map(|node| node.id.to_string()).collect();
-        return Err(format!("{}: the cluster has {}", super::in_words::not_found("broker", unknown), known.join(", ")));
+        return Err(failure!(
+            "{}: the cluster has {}",
+            super::in_words::not_found("broker", unknown),
+            known.join(", ")
+        ));
     }
     nodes.retain(|node| only.is_empty() || only.contains(&node.id));
     Ok(nodes)
@@ -108,14 +113,14 @@ fn is_core(broker: &DescribeClusterBroker, all: &[DescribeClusterBroker]) -> boo
 /// of the nodes.
 pub fn on_each<T: Send>(
     nodes: &mut [NodeClient],
-    work: impl Fn(&mut NodeClient) -> Result<T, String> + Sync,
-) -> Vec<Result<T, String>> {
+    work: impl Fn(&mut NodeClient) -> Result<T, Error> + Sync,
+) -> Vec<Result<T, Error>> {
     let work = &work;
     thread::scope(|scope| {
         let started = nodes.iter_mut().map(|node| thread::Builder::new().spawn_scoped(scope, move || work(node)));
         let joined = started.collect::<Vec<_>>().into_iter().map(|thread| match thread {
             Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
-            Err(cause) => Err(format!("failed to start a thread: {cause}")),
+            Err(cause) => Err(failure!("failed to start a thread: {cause}")),
         });
         joined.collect()
     })
@@ -168,7 +173,7 @@ mod tests {
         });
         let mut node = NodeClient::new(1, address, Duration::from_secs(60).into());
         let why = node.call(&DescribeTrafficRequest::default()).expect_err("it is not supported");
-        assert!(why.ends_with("Coreline 0.2.0 that does not support this request: upgrade it"), "{why}");
+        assert!(why.message().ends_with("Coreline 0.2.0 that does not support this request: upgrade it"), "{why}");
         broker.join().expect("no panic");
     }
 }

@@ -6,6 +6,7 @@ use super::topic_changes::Mode;
 use super::{Admin, check_code, str_bytes};
 use coreline_cluster::controller::features::METADATA_VERSION;
 use coreline_connection::ClientResult;
+use coreline_formats::{Error, failure};
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
@@ -21,7 +22,7 @@ pub const fn downgrade(may_lose_metadata: bool) -> i8 {
 }
 
 /// Returns the levels of all features in a release of Kafka.
-pub fn levels_of_release(release: &str, upgrade_type: i8) -> Result<BTreeMap<String, i16>, String> {
+pub fn levels_of_release(release: &str, upgrade_type: i8) -> Result<BTreeMap<String, i16>, Error> {
     let metadata = find(release)?.level;
     // As in Kafka, an upgrade leaves out features that the release does not turn on.
     let others = levels(metadata).filter(|(_, level)| upgrade_type != UPGRADE || *level > 0);
@@ -37,12 +38,12 @@ pub fn leave_out_missing(levels: &mut BTreeMap<String, i16>, response: &ApiVersi
 }
 
 /// Collects levels, and refuses a feature that is there twice.
-pub fn once_each(all: impl Iterator<Item = Result<(String, i16), String>>) -> Result<BTreeMap<String, i16>, String> {
+pub fn once_each(all: impl Iterator<Item = Result<(String, i16), Error>>) -> Result<BTreeMap<String, i16>, Error> {
     let mut levels = BTreeMap::new();
     for one in all {
         let (name, level) = one?;
         if levels.insert(name.clone(), level).is_some() {
-            return Err(format!("Feature {name} was specified more than once."));
+            return Err(failure!("Feature {name} was specified more than once."));
         }
     }
     Ok(levels)
@@ -58,7 +59,7 @@ impl Admin<'_> {
     }
 
     /// Returns the levels that the node supports, and those that the cluster has now.
-    pub fn features(&mut self) -> Result<ApiVersionsResponse, String> {
+    pub fn features(&mut self) -> Result<ApiVersionsResponse, Error> {
         let response = self.api_versions()?;
         check_code(response.error_code, None)?;
         Ok(response)

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use coreline_connection::{FetchedBatch, FetchedBatches, Marks};
 use coreline_formats::log::batch::{BatchError, Compression, RecordBatchHeader, check_crc, for_each_record};
+use coreline_formats::{Error, failure};
 use std::collections::BTreeMap;
 
 /// Limit on the uncompressed records of a batch: the largest array of Kafka's clients.
@@ -45,12 +46,12 @@ impl Fetched {
     ///
     /// # Errors
     /// The first batch is damaged.
-    pub fn decode(fetched: FetchedBatches, from: i64) -> Result<Self, String> {
+    pub fn decode(fetched: FetchedBatches, from: i64) -> Result<Self, Error> {
         Self::decode_marked(fetched, from, &Marks::new())
     }
 
     /// Does the same, and gives the records their marks.
-    pub(crate) fn decode_marked(fetched: FetchedBatches, from: i64, marks: &Marks) -> Result<Self, String> {
+    pub(crate) fn decode_marked(fetched: FetchedBatches, from: i64, marks: &Marks) -> Result<Self, Error> {
         let (topic, partition) = (fetched.topic.clone(), fetched.partition);
         let mut found = Self { topic, partition, ..Self::default() };
         for batch in fetched.complete() {
@@ -65,7 +66,7 @@ impl Fetched {
                     found.next_offset = Some(next);
                 }
                 Err(_) if found.next_offset.is_some() => break,
-                Err(why) => return Err(format!("{}-{partition}: the batch at offset {from}: {why}", found.topic)),
+                Err(why) => return Err(failure!("{}-{partition}: the batch at offset {from}: {why}", found.topic)),
             }
         }
         Ok(found)
@@ -171,6 +172,6 @@ mod tests {
         let found = Fetched::decode(fetched([batch(10, 0), damaged.clone()].concat()), 10).expect("the first is whole");
         assert_eq!((offsets(&found), found.next_offset), (vec![10, 11], Some(12)));
         let error = Fetched::decode(fetched(damaged), 12).expect_err("damaged");
-        assert!(error.starts_with("t-3: the batch at offset 12: batch has CRC "), "{error}");
+        assert!(error.message().starts_with("t-3: the batch at offset 12: batch has CRC "), "{error}");
     }
 }

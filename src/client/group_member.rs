@@ -1,8 +1,9 @@
 //! Drives a [`Member`] of a classic group over blocking connections. It sends its heartbeats between fetches.
 
+use super::error_reason;
 use super::groups::{Groups, TopicPartition};
-use super::{Trouble, error_reason};
 use coreline_connection::{Assignment, Commit, Member, Membership, classic_assignment, commit_errors, subscription};
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::OffsetCommitResponse;
 use kafka_protocol::protocol::Request;
@@ -29,20 +30,20 @@ impl GroupMember {
         Self { groups, member: Member::new(group, String::new()), session_timeout_ms, next_heartbeat: Instant::now() }
     }
 
-    fn call<Q: Request>(&mut self, request: &Q, code: impl Fn(&Q::Response) -> i16) -> Result<Q::Response, Trouble> {
+    fn call<Q: Request>(&mut self, request: &Q, code: impl Fn(&Q::Response) -> i16) -> Result<Q::Response, Error> {
         self.groups.call_coordinator(self.member.group(), |client| client.call(request), code)
     }
 
-    fn refused(&self, code: i16) -> Trouble {
-        Trouble::Refused(code, format!("group {}: {}", self.member.group(), error_reason(code, None)))
+    fn refused(&self, code: i16) -> Error {
+        Error::refused(code, format!("group {}: {}", self.member.group(), error_reason(code, None)))
     }
 
-    fn answered(&mut self, code: i16) -> Result<Membership, Trouble> {
+    fn answered(&mut self, code: i16) -> Result<Membership, Error> {
         self.member.answered(code).map_err(|code| self.refused(code))
     }
 
     /// Joins the group with a subscription to `topics`, for the first time or again. Returns the assigned partitions.
-    pub fn join(&mut self, topics: &[String]) -> Result<Assignment, Trouble> {
+    pub fn join(&mut self, topics: &[String]) -> Result<Assignment, Error> {
         loop {
             let request = self.member.join(subscription(topics, None), self.session_timeout_ms, REBALANCE_MS);
             let joined = self.call(&request, |response| response.error_code)?;
@@ -60,7 +61,7 @@ impl GroupMember {
     }
 
     /// Sends a heartbeat if one is due.
-    pub fn heartbeat(&mut self) -> Result<Membership, Trouble> {
+    pub fn heartbeat(&mut self) -> Result<Membership, Error> {
         if Instant::now() < self.next_heartbeat {
             return Ok(Membership::Member);
         }
@@ -70,13 +71,13 @@ impl GroupMember {
     }
 
     /// Returns the committed offsets of the group.
-    pub fn committed(&mut self) -> Result<BTreeMap<TopicPartition, i64>, Trouble> {
+    pub fn committed(&mut self) -> Result<BTreeMap<TopicPartition, i64>, Error> {
         let all = self.groups.offsets(self.member.group())?;
         Ok(all.into_iter().map(|(partition, committed)| (partition, committed.offset)).collect())
     }
 
     /// Commits the positions of partitions.
-    pub fn commit(&mut self, positions: &BTreeMap<TopicPartition, Commit<'_>>) -> Result<Membership, Trouble> {
+    pub fn commit(&mut self, positions: &BTreeMap<TopicPartition, Commit<'_>>) -> Result<Membership, Error> {
         if positions.is_empty() {
             return Ok(Membership::Member);
         }
@@ -91,7 +92,7 @@ impl GroupMember {
     }
 
     /// Leaves the group.
-    pub fn leave(&mut self) -> Result<(), Trouble> {
+    pub fn leave(&mut self) -> Result<(), Error> {
         self.call(&self.member.leave(), |response| response.error_code).map(drop)
     }
 }

@@ -6,8 +6,9 @@ use super::group_member::GroupMember;
 use super::groups::TopicPartition;
 use super::leaders::Topics;
 use super::record_reader::{LOOK_FOR_PARTITIONS, Reader};
-use super::{Outage, RETRY, Trouble};
+use super::{Outage, RETRY};
 use coreline_connection::{Commit, Membership, OffsetSpec};
+use coreline_formats::Error;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -88,15 +89,15 @@ impl GroupReader {
     }
 
     /// Fetches the next records. Waits up to `wait` for the first byte, and longer during a rebalance.
-    pub fn poll(&mut self, wait: Duration) -> Result<Vec<Fetched>, String> {
+    pub fn poll(&mut self, wait: Duration) -> Result<Vec<Fetched>, Error> {
         match self.stay_member() {
             Ok(()) => self.outage.end(),
-            Err(Trouble::Passing(why)) => {
-                self.outage.note(&why);
+            Err(error) if error.is_transient() => {
+                self.outage.note(error.message());
                 std::thread::sleep(RETRY.min(wait));
                 return Ok(Vec::new());
             }
-            Err(Trouble::Refused(_, why) | Trouble::Lasting(why)) => return Err(why),
+            Err(error) => return Err(error),
         }
         if self.joined && self.has_partitions {
             let parts = self.reader.poll(wait);
@@ -110,7 +111,7 @@ impl GroupReader {
     }
 
     /// Joins the group if needed, sends a heartbeat, and commits, each when it is due.
-    fn stay_member(&mut self) -> Result<(), Trouble> {
+    fn stay_member(&mut self) -> Result<(), Error> {
         if !self.joined {
             self.join()?;
         }
@@ -131,7 +132,7 @@ impl GroupReader {
         Ok(())
     }
 
-    fn join(&mut self) -> Result<(), Trouble> {
+    fn join(&mut self) -> Result<(), Error> {
         let started = Instant::now();
         self.known = self.reader.leaders().partitions(&self.topics)?;
         let mut names: Vec<String> = self.known.iter().map(|(topic, _)| topic.clone()).collect();
@@ -153,7 +154,7 @@ impl GroupReader {
         self.processed.extend(self.reader.take_begun().into_iter().map(|(partition, at)| (partition, Commit::at(at))));
     }
 
-    fn commit(&mut self) -> Result<Membership, Trouble> {
+    fn commit(&mut self) -> Result<Membership, Error> {
         if self.options.commit_interval.is_none() {
             return Ok(Membership::Member);
         }
@@ -164,7 +165,7 @@ impl GroupReader {
     }
 
     /// Commits what was processed, and leaves the group.
-    pub fn close(&mut self) -> Result<(), String> {
+    pub fn close(&mut self) -> Result<(), Error> {
         if !self.joined {
             return Ok(());
         }

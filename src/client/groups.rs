@@ -18,7 +18,7 @@ pub use rows::{Line, Row, lines, rows};
 use super::coordinators::{CoordinatorClients, Silent};
 use super::each_node::NodeClient;
 use super::lateness::{self, Lag};
-use super::{Trouble, check_code, grouped, str_bytes, topic_name};
+use super::{check_code, grouped, str_bytes, topic_name};
 use committed::committed_offsets;
 use coreline_connection::{
     Client, ClientResult, Cluster, Commit, ConnectOptions, CoordinatorKind, OffsetSpec, classic_assignment,
@@ -27,6 +27,7 @@ use coreline_connection::{
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::consumer_protocol::subscription_topics;
 use coreline_formats::protocol::usage::{self, UsageRequest};
+use coreline_formats::{Error, failure};
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
@@ -123,11 +124,11 @@ fn listed(group: &ListedGroup) -> Listed {
 
 impl Groups {
     /// Connects to the cluster: see [`CoordinatorClients::connect`].
-    pub fn connect(servers: &str, options: impl Into<ConnectOptions>) -> Result<Self, String> {
+    pub fn connect(servers: &str, options: impl Into<ConnectOptions>) -> Result<Self, Error> {
         Ok(Self { cluster: CoordinatorClients::connect(servers, CoordinatorKind::Group, options)? })
     }
 
-    /// Makes requests to coordinators return [`Trouble::Passing`] at once, instead of repeating them.
+    /// Makes requests to coordinators return a transient error at once, instead of repeating them.
     pub(crate) fn do_not_repeat(&mut self) {
         self.cluster.do_not_repeat();
     }
@@ -138,18 +139,18 @@ impl Groups {
         group: &str,
         call: impl FnMut(&mut Client) -> ClientResult<T>,
         code: impl Fn(&T) -> i16,
-    ) -> Result<T, Trouble> {
+    ) -> Result<T, Error> {
         self.cluster.call_coordinator(group, call, code)
     }
 
     /// Lists the groups of the cluster in the given states and of the given types, ordered by name. An empty filter
     /// selects all groups.
-    pub fn list(&mut self, states: &[String], kinds: &[String]) -> Result<Vec<Listed>, Trouble> {
+    pub fn list(&mut self, states: &[String], kinds: &[String]) -> Result<Vec<Listed>, Error> {
         self.list_of_brokers(states, kinds, None)
     }
 
     /// Lists the groups of the brokers that answer soon, and notes the others in `silent`.
-    pub fn list_answering(&mut self, silent: &mut Silent) -> Result<Vec<Listed>, Trouble> {
+    pub fn list_answering(&mut self, silent: &mut Silent) -> Result<Vec<Listed>, Error> {
         self.list_of_brokers(&[], &[], Some(silent))
     }
 
@@ -158,7 +159,7 @@ impl Groups {
         states: &[String],
         kinds: &[String],
         silent: Option<&mut Silent>,
-    ) -> Result<Vec<Listed>, Trouble> {
+    ) -> Result<Vec<Listed>, Error> {
         let request = ListGroupsRequest::default()
             .with_states_filter(states.iter().map(|s| str_bytes(s)).collect())
             .with_types_filter(kinds.iter().map(|s| str_bytes(s)).collect());
@@ -174,7 +175,7 @@ impl Groups {
 
     /// Returns a group as its coordinator lists it, because other brokers may be gone; `None` if there is none that the
     /// client may describe.
-    pub fn find(&mut self, group: &str) -> Result<Option<Listed>, Trouble> {
+    pub fn find(&mut self, group: &str) -> Result<Option<Listed>, Error> {
         let request = ListGroupsRequest::default();
         let found = self.cluster.call_coordinator(group, |client| client.call(&request), |a| a.error_code)?;
         check_code(found.error_code, None)?;
@@ -182,13 +183,13 @@ impl Groups {
     }
 
     /// Describes a group of any type.
-    pub fn describe(&mut self, group: &str) -> Result<Description, Trouble> {
+    pub fn describe(&mut self, group: &str) -> Result<Description, Error> {
         let kind = self.find(group)?.map(|found| found.kind);
         self.describe_as(kind.as_deref().unwrap_or_default(), group)
     }
 
     /// Describes a group whose type is known from a list.
-    pub fn describe_as(&mut self, kind: &str, group: &str) -> Result<Description, Trouble> {
+    pub fn describe_as(&mut self, kind: &str, group: &str) -> Result<Description, Error> {
         let described = match kind {
             "Consumer" => self.describe_consumer(group)?,
             "Streams" => self.describe_streams(group)?,
@@ -198,7 +199,7 @@ impl Groups {
         Ok(Description { coordinator: self.cluster.coordinator(group)?, ..described })
     }
 
-    fn describe_consumer(&mut self, group: &str) -> Result<Description, Trouble> {
+    fn describe_consumer(&mut self, group: &str) -> Result<Description, Error> {
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id(group)]);
         let code =
             |r: &<ConsumerGroupDescribeRequest as Request>::Response| r.groups.first().map_or(0, |g| g.error_code);
@@ -229,7 +230,7 @@ impl Groups {
         })
     }
 
-    fn describe_classic(&mut self, group: &str) -> Result<Description, Trouble> {
+    fn describe_classic(&mut self, group: &str) -> Result<Description, Error> {
         let request = DescribeGroupsRequest::default().with_groups(vec![group_id(group)]);
         let code = |r: &<DescribeGroupsRequest as Request>::Response| r.groups.first().map_or(0, |g| g.error_code);
         let response = self.cluster.call_coordinator(group, |client| client.call(&request), code)?;
@@ -261,7 +262,7 @@ impl Groups {
     }
 
     /// Returns all committed offsets of a group.
-    pub fn offsets(&mut self, group: &str) -> Result<BTreeMap<TopicPartition, Committed>, Trouble> {
+    pub fn offsets(&mut self, group: &str) -> Result<BTreeMap<TopicPartition, Committed>, Error> {
         let wanted = [group_id(group)];
         let code = |groups: &Vec<OffsetFetchResponseGroup>| groups.first().map_or(0, |g| g.error_code);
         let groups = self.cluster.call_coordinator(group, |client| committed_offsets(client, &wanted), code)?;
@@ -292,7 +293,7 @@ impl Groups {
     }
 
     /// Commits offsets for a group that has no members.
-    pub fn commit(&mut self, group: &str, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), Trouble> {
+    pub fn commit(&mut self, group: &str, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), Error> {
         let request =
             commit_request(group, offsets.iter().map(|((topic, index), next)| (&**topic, *index, Commit::at(*next))));
         let first = |response: &OffsetCommitResponse| commit_errors(response).next().map_or(0, |(_, _, code)| code);
@@ -308,7 +309,7 @@ impl Groups {
     }
 
     /// Deletes a group and its offsets. The inner error is Kafka's error code.
-    pub fn delete(&mut self, group: &str) -> Result<Result<(), i16>, Trouble> {
+    pub fn delete(&mut self, group: &str) -> Result<Result<(), i16>, Error> {
         let request = DeleteGroupsRequest::default().with_groups_names(vec![group_id(group)]);
         let call = |client: &mut Client| {
             let response = client.call(&request)?;
@@ -323,7 +324,7 @@ impl Groups {
         &mut self,
         group: &str,
         partitions: &[TopicPartition],
-    ) -> Result<(i16, BTreeMap<TopicPartition, i16>), Trouble> {
+    ) -> Result<(i16, BTreeMap<TopicPartition, i16>), Error> {
         let partition = |index: &i32| OffsetDeleteRequestPartition::default().with_partition_index(*index);
         let topics = grouped(partitions.iter().map(|(topic, index)| (topic.as_str(), partition(index))));
         let topic = |(name, partitions): (&str, Vec<OffsetDeleteRequestPartition>)| {
@@ -341,7 +342,7 @@ impl Groups {
     }
 
     /// Returns the number of partitions of a topic; `None` if the topic does not exist.
-    pub fn partitions(&mut self, topic: &str) -> Result<Option<i32>, Trouble> {
+    pub fn partitions(&mut self, topic: &str) -> Result<Option<i32>, Error> {
         let cluster = self.cluster.metadata(Some(&[topic]))?;
         let found = cluster.topics.get(topic).filter(|t| t.error_code == 0);
         Ok(found.map(|t| i32::try_from(t.leaders.len()).unwrap_or(i32::MAX)))
@@ -352,7 +353,7 @@ impl Groups {
         &mut self,
         partitions: &[TopicPartition],
         spec: OffsetSpec,
-    ) -> Result<BTreeMap<TopicPartition, i64>, Trouble> {
+    ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
         self.look_up(partitions, spec, false)
     }
 
@@ -361,7 +362,7 @@ impl Groups {
     pub fn last_stable_offsets(
         &mut self,
         partitions: &[TopicPartition],
-    ) -> Result<BTreeMap<TopicPartition, i64>, Trouble> {
+    ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
         self.look_up(partitions, OffsetSpec::Latest, true)
     }
 
@@ -370,7 +371,7 @@ impl Groups {
         partitions: &[TopicPartition],
         spec: OffsetSpec,
         read_committed: bool,
-    ) -> Result<BTreeMap<TopicPartition, i64>, Trouble> {
+    ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
         let topics: BTreeSet<&str> = partitions.iter().map(|(topic, _)| topic.as_str()).collect();
         let (topics, mut cluster) = (topics.into_iter().collect::<Vec<_>>(), Cluster::default());
         for some in topics.chunks(PARTITIONS_MAX) {
@@ -385,8 +386,8 @@ impl Groups {
 }
 
 /// Returns the only group of a response.
-fn the_group<T>(groups: Vec<T>, api: &str) -> Result<T, String> {
-    groups.into_iter().next().ok_or_else(|| format!("the {api} response does not have the group"))
+fn the_group<T>(groups: Vec<T>, api: &str) -> Result<T, Error> {
+    groups.into_iter().next().ok_or_else(|| failure!("the {api} response does not have the group"))
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Durations, sizes, times and names as people read and write them.
 
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
@@ -31,7 +32,7 @@ pub fn bytes(count: u64) -> String {
 }
 
 /// Parses a size such as `1048576`, `1.5MiB` or `2 GB`, rounded to whole bytes. `1M` is refused: it could mean either.
-pub fn parse_bytes(text: &str) -> Result<u64, String> {
+pub fn parse_bytes(text: &str) -> Result<u64, Error> {
     const UNITS: [(&str, u64); 10] = [
         ("KiB", 1 << 10),
         ("MiB", 1 << 20),
@@ -54,8 +55,7 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
             count.filter(|count| (0.0..u64::MAX as f64).contains(count)).map(|count| count.round() as u64)
         }
     };
-    count
-        .ok_or_else(|| "expected a size such as 1048576 or 1MiB, in B, KiB, MiB, GiB, TiB, kB, MB, GB or TB".to_owned())
+    count.ok_or_else(|| "expected a size such as 1048576 or 1MiB, in B, KiB, MiB, GiB, TiB, kB, MB, GB or TB".into())
 }
 
 /// Returns true for a character that can end a line, control a terminal, or reverse the text that follows.

@@ -7,18 +7,19 @@ pub use coreline_backup::BackupState;
 use coreline_backup::Inquiry;
 use coreline_connection::ConnectOptions;
 use coreline_formats::protocol::backup::BackupCallRequest;
+use coreline_formats::{Error, failure};
 use serde_json::{Value, json};
 
 /// Sends an inquiry to a broker. The outer error is a failed request, the inner one a refusal that will not change.
-pub fn ask(node: &mut NodeClient, inquiry: Inquiry) -> Result<Result<BackupState, String>, String> {
+pub fn ask(node: &mut NodeClient, inquiry: Inquiry) -> Result<Result<BackupState, Error>, Error> {
     let response = node.call(&BackupCallRequest { payload: inquiry.encode() })?;
     if response.error_code != 0 {
         let needed = if inquiry == Inquiry::Describe { "Describe" } else { "Alter" };
         let reason = error_reason(response.error_code, None);
-        return Ok(Err(format!("{reason}. This requires the {needed} permission on the cluster")));
+        return Ok(Err(failure!("{reason}. This requires the {needed} permission on the cluster")));
     }
     let needed = if matches!(inquiry, Inquiry::Renew { .. }) { "0.6.0" } else { "0.5.0" };
-    let too_old = || format!("broker {} is older than {needed}: upgrade it", node.id);
+    let too_old = || failure!("broker {} is older than {needed}: upgrade it", node.id);
     Ok(BackupState::decode(&response.payload).ok_or_else(too_old))
 }
 

@@ -3,7 +3,8 @@
 use super::each_node::{NodeClient, on_each};
 use super::groups::share::age_in_words;
 use super::in_words::{counted, printable};
-use super::{Trouble, error_reason};
+use super::{error_reason, refused_with_reason};
+use coreline_formats::Error;
 use coreline_formats::protocol::usage::{GROUPS, ITEMS_MAX, RETENTION_WARNED, UsageRequest, UsageResponse, VERSION};
 pub use coreline_formats::protocol::usage::{Lag, PartitionLag, Trend};
 use serde_json::{Value, json};
@@ -16,11 +17,11 @@ const REPORTED_FOR_MS: i64 = 24 * 3_600_000;
 pub type GroupLags = BTreeMap<String, Vec<Lag>>;
 
 /// Sends a request about the use of topics.
-pub(crate) fn ask(node: &mut NodeClient, request: &UsageRequest) -> Result<UsageResponse, Trouble> {
+pub(crate) fn ask(node: &mut NodeClient, request: &UsageRequest) -> Result<UsageResponse, Error> {
     let response = node.call_version(request, VERSION)?;
     match response.error_code {
         0 => Ok(response),
-        code => Err(Trouble::Refused(code, error_reason(code, None))),
+        code => Err(refused_with_reason(code, None)),
     }
 }
 
@@ -43,7 +44,7 @@ pub fn of_all_groups(brokers: &mut [NodeClient], topics: &[String]) -> (GroupLag
     };
     let (mut found, mut failures, wanted) = (GroupLags::new(), BTreeSet::new(), BTreeSet::from_iter(topics));
     for lags in on_each(brokers, pages) {
-        let (lags, failure) = lags.unwrap_or_else(|why| (Vec::new(), Some(why)));
+        let (lags, failure) = lags.unwrap_or_else(|why| (Vec::new(), Some(why.into_message())));
         failures.extend(failure);
         for lag in lags.into_iter().filter(|lag| wanted.is_empty() || wanted.contains(&lag.topic)) {
             let of_group = found.entry(lag.group.clone()).or_default();

@@ -3,9 +3,10 @@
 
 use super::groups::TopicPartition;
 use super::in_words::not_hosted;
-use super::{Admin, RETRY, Trouble, error_reason};
+use super::{Admin, RETRY, error_reason};
 use coreline_connection::{Cause, Client, ClientError, ClientResult, Cluster, ConnectOptions, retry};
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::{Error, failure};
 use kafka_protocol::messages::ApiVersionsResponse;
 use regex::Regex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,13 +25,13 @@ pub enum Topics {
 }
 
 /// Compiles a regular expression that must match whole names.
-pub fn regex_of_names(pattern: &str) -> Result<Regex, String> {
-    Regex::new(&format!("^(?:{pattern})$")).map_err(|e| format!("{pattern} is not a regular expression: {e}"))
+pub fn regex_of_names(pattern: &str) -> Result<Regex, Error> {
+    Regex::new(&format!("^(?:{pattern})$")).map_err(|e| failure!("{pattern} is not a regular expression: {e}"))
 }
 
 impl Topics {
     /// Creates a choice of topics by a regular expression for whole names.
-    pub fn matching(pattern: &str) -> Result<Self, String> {
+    pub fn matching(pattern: &str) -> Result<Self, Error> {
         regex_of_names(pattern).map(Self::Matching)
     }
 }
@@ -48,10 +49,10 @@ pub struct Leaders {
     pub(crate) cluster: Cluster,
 }
 
-/// Returns the trouble that an error code in a response of a leader stands for. `what` is the partition.
-pub fn trouble(what: &str, code: i16) -> Trouble {
+/// Returns the error that an error code in a response of a leader stands for. `what` is the partition.
+pub fn trouble(what: &str, code: i16) -> Error {
     let why = format!("{what}: {}", error_reason(code, None));
-    if may_find_leader(code) { Trouble::Passing(why) } else { Trouble::Refused(code, why) }
+    if may_find_leader(code) { Error::transient(why) } else { Error::refused(code, why) }
 }
 
 /// Returns true if newer metadata may name a leader that does not return this error code.
@@ -61,7 +62,7 @@ pub(crate) fn may_find_leader(code: i16) -> bool {
 
 impl Leaders {
     /// Connects to the first of `servers` that answers.
-    pub fn connect(servers: &str, options: impl Into<ConnectOptions>) -> Result<Self, String> {
+    pub fn connect(servers: &str, options: impl Into<ConnectOptions>) -> Result<Self, Error> {
         let options = options.into();
         let bootstrap = Some(Client::connect(servers, &options)?);
         Ok(Self {
@@ -118,7 +119,7 @@ impl Leaders {
     }
 
     /// Requests the metadata of `topics`, and returns their partitions.
-    pub fn partitions(&mut self, topics: &Topics) -> Result<Vec<TopicPartition>, Trouble> {
+    pub fn partitions(&mut self, topics: &Topics) -> Result<Vec<TopicPartition>, Error> {
         let names: Option<Vec<&str>> = match topics {
             Topics::Named(names) => Some(names.iter().map(String::as_str).collect()),
             Topics::Matching(_) => None,
@@ -129,7 +130,7 @@ impl Leaders {
             match topics {
                 Topics::Matching(regex) if topic.internal || !regex.is_match(name) => continue,
                 Topics::Named(_) if topic.error_code == ErrorCode::UnknownTopicOrPartition.code() => {
-                    return Err(Trouble::Passing(not_hosted("topic", name)));
+                    return Err(Error::transient(not_hosted("topic", name)));
                 }
                 Topics::Named(_) if topic.error_code != 0 => return Err(trouble(name, topic.error_code)),
                 _ => {}
@@ -141,7 +142,7 @@ impl Leaders {
 
     /// Waits until a partition of a topic has a leader: the others may be on brokers that are down. Returns the number
     /// of partitions. The broker creates a missing topic if `auto.create.topics.enable` is set.
-    pub fn wait_for(&mut self, topic: &str) -> Result<i32, String> {
+    pub fn wait_for(&mut self, topic: &str) -> Result<i32, Error> {
         let attempt = || {
             self.create_if_missing(topic)?;
             ClientResult::Ok(match self.cluster.topics.get(topic) {
@@ -158,17 +159,17 @@ impl Leaders {
             |found| matches!(found, Ok(Err(code)) if may_find_leader(*code)),
         )? {
             Ok(count) => Ok(i32::try_from(count).unwrap_or(i32::MAX)),
-            Err(code) if code == ErrorCode::UnknownTopicOrPartition.code() => Err(not_hosted("topic", topic)),
-            Err(code) => Err(trouble(topic, code).into()),
+            Err(code) if code == ErrorCode::UnknownTopicOrPartition.code() => Err(not_hosted("topic", topic).into()),
+            Err(code) => Err(trouble(topic, code)),
         }
     }
 
     /// Returns the node id of a partition's leader, by the metadata of the last refresh.
-    pub fn of(&self, topic: &str, partition: i32) -> Result<i32, Trouble> {
+    pub fn of(&self, topic: &str, partition: i32) -> Result<i32, Error> {
         match self.cluster.leader_of(topic, partition) {
             Some(node) if self.cluster.address_of(node).is_some() => Ok(node),
             Some(_) => Err(trouble(&format!("{topic}-{partition}"), ErrorCode::LeaderNotAvailable.code())),
-            None => Err(Trouble::Passing(not_hosted("partition", format_args!("{topic}-{partition}")))),
+            None => Err(Error::transient(not_hosted("partition", format_args!("{topic}-{partition}")))),
         }
     }
 
@@ -201,13 +202,13 @@ impl Leaders {
         &mut self,
         address: &str,
         request: impl FnOnce(&mut Client) -> ClientResult<T>,
-    ) -> Result<T, Trouble> {
+    ) -> Result<T, Error> {
         let response = self.client_at(address).and_then(request);
         Ok(response.inspect_err(|_| drop(self.clients.remove(address)))?)
     }
 
     /// Sends a request to a broker. Closes the connection if there is no proper response.
-    pub fn call<T>(&mut self, node: i32, request: impl FnOnce(&mut Client) -> ClientResult<T>) -> Result<T, Trouble> {
+    pub fn call<T>(&mut self, node: i32, request: impl FnOnce(&mut Client) -> ClientResult<T>) -> Result<T, Error> {
         let response = self.client(node).and_then(request);
         Ok(response.inspect_err(|_| self.close(node))?)
     }
@@ -226,10 +227,10 @@ mod tests {
 
     #[test]
     fn trouble_with_leaders_passes() {
-        let passes = |code: ErrorCode| matches!(trouble("t-0", code.code()), Trouble::Passing(_));
+        let passes = |code: ErrorCode| trouble("t-0", code.code()).is_transient();
         assert!(passes(ErrorCode::NotLeaderOrFollower) && passes(ErrorCode::UnknownTopicOrPartition));
         assert!(!passes(ErrorCode::TopicAuthorizationFailed) && !passes(ErrorCode::CorruptMessage));
         let why = "t-0: LEADER_NOT_AVAILABLE: There is no leader for this topic-partition now";
-        assert_eq!(trouble("t-0", ErrorCode::LeaderNotAvailable.code()), Trouble::Passing(why.to_owned()));
+        assert_eq!(trouble("t-0", ErrorCode::LeaderNotAvailable.code()), Error::transient(why));
     }
 }

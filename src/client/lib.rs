@@ -111,12 +111,12 @@ pub use coordinators::Silent;
 
 pub use coreline_connection::topic_name;
 
-use coreline_connection::{Client, ClientError, ConnectOptions};
+use coreline_connection::{Client, ConnectOptions};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::describe_node::DescribeNodeRequest;
+use coreline_formats::{Error, failure};
 use kafka_protocol::protocol::{Request, StrBytes};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::time::{Duration, Instant, SystemTime};
 
 /// The pause before a request is repeated.
@@ -129,71 +129,6 @@ pub struct ClusterAccess {
     pub servers: String,
     /// The settings of all connections.
     pub options: ConnectOptions,
-}
-
-/// The reason why a request failed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Trouble {
-    /// A reason that passes: the broker restarts, or a partition or group has another leader or coordinator than
-    /// before.
-    Passing(String),
-    /// An error code of a broker after which the request is not repeated. Callers decide by the code, since the text may
-    /// be the broker's own.
-    Refused(i16, String),
-    /// Any other reason.
-    Lasting(String),
-}
-
-impl Trouble {
-    /// Returns a refusal whose text is Kafka's name of the code.
-    fn named(code: i16) -> Self {
-        Self::Refused(code, error_name(code))
-    }
-
-    /// Returns a refusal with the text of [`error_reason`].
-    pub fn with_reason(code: i16, message: Option<&str>) -> Self {
-        Self::Refused(code, error_reason(code, message))
-    }
-
-    /// Puts what the trouble is about before its text.
-    #[must_use]
-    pub fn about(mut self, what: impl fmt::Display) -> Self {
-        let (Self::Passing(why) | Self::Refused(_, why) | Self::Lasting(why)) = &mut self;
-        *why = format!("{what}: {why}");
-        self
-    }
-}
-
-impl fmt::Display for Trouble {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::Passing(why) | Self::Refused(_, why) | Self::Lasting(why)) = self;
-        f.write_str(why)
-    }
-}
-
-impl From<ClientError> for Trouble {
-    fn from(error: ClientError) -> Self {
-        if error.is_disconnect() { Self::Passing(error.to_string()) } else { Self::Lasting(error.to_string()) }
-    }
-}
-
-impl From<String> for Trouble {
-    fn from(why: String) -> Self {
-        Self::Lasting(why)
-    }
-}
-
-impl From<&str> for Trouble {
-    fn from(why: &str) -> Self {
-        Self::Lasting(why.to_owned())
-    }
-}
-
-/// For callers that only print the error.
-impl From<Trouble> for String {
-    fn from(trouble: Trouble) -> Self {
-        trouble.to_string()
-    }
 }
 
 /// Failures that last shorter than this are not reported: a coordinator that is being chosen, for example.
@@ -245,31 +180,28 @@ pub fn error_message(code: i16, message: Option<&StrBytes>) -> String {
 }
 
 /// Returns the error of a response or of a part of it, see [`error_message`].
-pub fn check_code(code: i16, message: Option<&StrBytes>) -> Result<(), Trouble> {
-    if code == 0 { Ok(()) } else { Err(Trouble::Refused(code, error_message(code, message))) }
+pub fn check_code(code: i16, message: Option<&StrBytes>) -> Result<(), Error> {
+    if code == 0 { Ok(()) } else { Err(Error::refused(code, error_message(code, message))) }
 }
 
 /// Returns the error of a response to a request that only Coreline knows. Its message is written for the user.
-fn check_coreline(code: i16, message: Option<&str>) -> Result<(), Trouble> {
-    if code == 0 {
-        Ok(())
-    } else {
-        Err(Trouble::Refused(code, message.map_or_else(|| error_name(code), str::to_owned)))
-    }
+fn check_coreline(code: i16, message: Option<&str>) -> Result<(), Error> {
+    if code == 0 { Ok(()) } else { Err(Error::refused(code, message.map_or_else(|| error_name(code), str::to_owned))) }
 }
 
 /// Sends a request that only Coreline knows.
-pub fn call_coreline<Q: Request>(client: &mut Client, request: &Q) -> Result<Q::Response, String> {
+pub fn call_coreline<Q: Request>(client: &mut Client, request: &Q) -> Result<Q::Response, Error> {
     client.call_version(request, 0).map_err(|e| {
-        // Kafka closes the connection at an unknown API, which looks the same as a failure.
-        format!(
+        // Kafka closes the connection at an unknown API, which looks the same as a failure. The error is not transient,
+        // because the request may not be safe to repeat.
+        failure!(
             "{e} (either the broker has failed, and may have carried out a part of the request, or it is not Coreline)"
         )
     })
 }
 
 /// Returns false for Kafka, which closes the connection at an unknown API.
-pub fn is_coreline(mut client: Client) -> Result<bool, String> {
+pub fn is_coreline(mut client: Client) -> Result<bool, Error> {
     match client.call_version(&DescribeNodeRequest, 0) {
         Err(error) if !error.is_disconnect() => Err(error.into()),
         response => Ok(response.is_ok()),
@@ -311,6 +243,11 @@ pub fn error_reason(code: i16, message: Option<&str>) -> String {
         "" => name,
         reason => format!("{name}: {}", in_words::printable(reason)),
     }
+}
+
+/// Returns a refusal whose message is that of [`error_reason`].
+pub fn refused_with_reason(code: i16, message: Option<&str>) -> Error {
+    Error::refused(code, error_reason(code, message))
 }
 
 #[cfg(test)]

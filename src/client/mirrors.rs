@@ -1,22 +1,23 @@
 //! Describes and changes mirrors. Any broker responds for the whole cluster.
 
-use super::{Trouble, call_coreline, check_coreline};
+use super::{call_coreline, check_coreline};
 use coreline_cluster::controller::mirrors::LinkDetails;
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::mirror::{
     AlterMirrorRequest, AlterMirrorResponse, DescribeMirrorRequest, MirrorRow, TopicRow,
 };
+use coreline_formats::{Error, failure};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 
 /// Returns the mirror with this name, or all if it is empty.
-pub fn describe(client: &mut Client, name: &str) -> Result<Vec<MirrorRow>, Trouble> {
+pub fn describe(client: &mut Client, name: &str) -> Result<Vec<MirrorRow>, Error> {
     Ok(describe_with_details(client, name)?.into_iter().map(|(row, _)| row).collect())
 }
 
 /// As [`describe`], each with its filters and the applications that have moved. Older brokers have neither.
-pub fn describe_with_details(client: &mut Client, name: &str) -> Result<Vec<(MirrorRow, LinkDetails)>, Trouble> {
+pub fn describe_with_details(client: &mut Client, name: &str) -> Result<Vec<(MirrorRow, LinkDetails)>, Error> {
     describe_as(client, name)
 }
 
@@ -24,13 +25,13 @@ pub fn describe_with_details(client: &mut Client, name: &str) -> Result<Vec<(Mir
 pub fn describe_as<D: DeserializeOwned + Default>(
     client: &mut Client,
     name: &str,
-) -> Result<Vec<(MirrorRow, D)>, Trouble> {
+) -> Result<Vec<(MirrorRow, D)>, Error> {
     let response = call_coreline(client, &DescribeMirrorRequest { name: name.to_owned(), ..Default::default() })?;
     check_coreline(response.error_code, response.error_message.as_deref())?;
     let mut details: BTreeMap<String, D> = match &response.details_json.0[..] {
         [] => BTreeMap::new(),
         json => {
-            serde_json::from_slice(json).map_err(|error| format!("cannot read the description of mirrors: {error}"))?
+            serde_json::from_slice(json).map_err(|error| failure!("cannot read the description of mirrors: {error}"))?
         }
     };
     Ok(response
@@ -42,16 +43,16 @@ pub fn describe_as<D: DeserializeOwned + Default>(
 }
 
 /// Asks for an action. Returns what was done or found.
-pub fn alter(client: &mut Client, request: &AlterMirrorRequest) -> Result<Vec<String>, Trouble> {
+pub fn alter(client: &mut Client, request: &AlterMirrorRequest) -> Result<Vec<String>, Error> {
     ask(client, request).map(|response| response.messages)
 }
 
 /// As [`alter`], with the whole response. A broker that does not know the action is reported as `UNSUPPORTED_VERSION`.
-pub fn ask(client: &mut Client, request: &AlterMirrorRequest) -> Result<AlterMirrorResponse, Trouble> {
+pub fn ask(client: &mut Client, request: &AlterMirrorRequest) -> Result<AlterMirrorResponse, Error> {
     let response = call_coreline(client, request)?;
     if response.error_message == Some(format!("action {} is unknown", request.action)) {
         let why = "The broker is too old for this command or one of its flags. Upgrade all nodes.";
-        return Err(Trouble::Refused(ErrorCode::UnsupportedVersion.code(), why.to_owned()));
+        return Err(Error::refused(ErrorCode::UnsupportedVersion.code(), why));
     }
     check_coreline(response.error_code, response.error_message.as_deref()).map(|()| response)
 }

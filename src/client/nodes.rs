@@ -2,6 +2,7 @@
 
 use super::{Admin, check_code};
 use coreline_connection::ClientResult;
+use coreline_formats::Error;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, UnregisterBrokerRequest, UnregisterBrokerResponse,
@@ -45,20 +46,20 @@ impl Admin<'_> {
     }
 
     /// As [`Self::describe_cluster`], and fails if the response has an error.
-    pub fn describe_nodes(&mut self, listing: Listing) -> Result<DescribeClusterResponse, String> {
+    pub fn describe_nodes(&mut self, listing: Listing) -> Result<DescribeClusterResponse, Error> {
         let response = self.describe_cluster(listing)?;
         check_code(response.error_code, response.error_message.as_ref())?;
         Ok(response)
     }
 
     /// Asks for the cluster's id and all brokers, including the fenced ones if this broker can list them.
-    pub(crate) fn describe_brokers(&mut self) -> Result<DescribeClusterResponse, String> {
+    pub(crate) fn describe_brokers(&mut self) -> Result<DescribeClusterResponse, Error> {
         let lists_fenced = self.client.version_of::<DescribeClusterRequest>()? >= WITH_FENCED;
         Ok(self.describe_cluster(if lists_fenced { Listing::RegisteredBrokers } else { Listing::ServingBrokers })?)
     }
 
     /// Returns the ids of all registered brokers; `None` from a broker that does not list the fenced ones.
-    pub fn registered_brokers(&mut self) -> Result<Option<Vec<i32>>, String> {
+    pub fn registered_brokers(&mut self) -> Result<Option<Vec<i32>>, Error> {
         if !self.client.version_of::<DescribeClusterRequest>().is_ok_and(|version| version >= WITH_FENCED) {
             return Ok(None);
         }

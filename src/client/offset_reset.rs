@@ -1,8 +1,8 @@
 //! Plans new offsets for a group without members: nothing is changed until they are committed.
 
-use super::Trouble;
 use super::groups::{Groups, TopicPartition};
 use coreline_connection::OffsetSpec;
+use coreline_formats::{Error, failure};
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -61,13 +61,13 @@ impl fmt::Display for Limit {
 
 /// Returns the state of a group that has members; `None` if it has no members or does not exist. A commit creates a
 /// group that does not exist.
-pub fn state_with_members(groups: &mut Groups, group: &str) -> Result<Option<String>, Trouble> {
+pub fn state_with_members(groups: &mut Groups, group: &str) -> Result<Option<String>, Error> {
     let state = groups.find(group)?.map(|found| found.state);
     Ok(state.filter(|state| !["Empty", "Dead"].contains(&state.as_str())))
 }
 
 /// Sets the committed offsets of a group without members, or the start offsets of a share group.
-pub fn apply(groups: &mut Groups, group: &str, offsets: &Offsets) -> Result<(), Trouble> {
+pub fn apply(groups: &mut Groups, group: &str, offsets: &Offsets) -> Result<(), Error> {
     if groups.is_share_group(group)? {
         groups.alter_share_offsets(group, offsets)
     } else {
@@ -76,7 +76,7 @@ pub fn apply(groups: &mut Groups, group: &str, offsets: &Offsets) -> Result<(), 
 }
 
 /// Returns the committed offsets of a group, or the start offsets of a share group.
-pub fn committed(groups: &mut Groups, group: &str) -> Result<Offsets, Trouble> {
+pub fn committed(groups: &mut Groups, group: &str) -> Result<Offsets, Error> {
     if groups.is_share_group(group)? {
         return Ok(groups
             .share_offsets(group)?
@@ -96,7 +96,7 @@ pub fn plan(
     target: Target,
     partitions: &[TopicPartition],
     committed: &Offsets,
-) -> Result<Plan, Trouble> {
+) -> Result<Plan, Error> {
     let without_limits = |offsets: Offsets| Plan { offsets, limits: Vec::new() };
     let plan = match target {
         Target::Earliest => groups.log_offsets(partitions, OffsetSpec::Earliest).map(without_limits),
@@ -116,21 +116,20 @@ pub fn plan(
 }
 
 /// Refuses a plan that leaves out some of these partitions: the group would go on there where it is, and nobody would know.
-fn with_all(partitions: &[TopicPartition], plan: Plan) -> Result<Plan, Trouble> {
+fn with_all(partitions: &[TopicPartition], plan: Plan) -> Result<Plan, Error> {
     match partitions.iter().find(|partition| !plan.offsets.contains_key(*partition)) {
         None => Ok(plan),
-        Some((topic, index)) => Err(format!(
+        Some((topic, index)) => Err(failure!(
             "failed to list the offsets of {topic}-{index}: it has no leader, or the leader returned an error"
-        )
-        .into()),
+        )),
     }
 }
 
-fn shifted(partitions: &[TopicPartition], committed: &Offsets, by: i64) -> Result<Offsets, String> {
+fn shifted(partitions: &[TopicPartition], committed: &Offsets, by: i64) -> Result<Offsets, Error> {
     let one = |partition: &TopicPartition| {
         let (topic, index) = partition;
         let now = committed.get(partition).ok_or_else(|| {
-            format!("Cannot shift offset for partition {topic}-{index} since there is no current committed offset")
+            failure!("Cannot shift offset for partition {topic}-{index} since there is no current committed offset")
         })?;
         Ok((partition.clone(), now.saturating_add(by)))
     };
@@ -138,18 +137,18 @@ fn shifted(partitions: &[TopicPartition], committed: &Offsets, by: i64) -> Resul
 }
 
 /// Limits offsets to the range of each log.
-pub fn within_logs(groups: &mut Groups, wanted: &Offsets) -> Result<Plan, Trouble> {
+pub fn within_logs(groups: &mut Groups, wanted: &Offsets) -> Result<Plan, Error> {
     let partitions: Vec<TopicPartition> = wanted.keys().cloned().collect();
     let first = groups.log_offsets(&partitions, OffsetSpec::Earliest)?;
     let last = groups.log_offsets(&partitions, OffsetSpec::Latest)?;
     limited(wanted, &first, &last)
 }
 
-fn limited(wanted: &Offsets, first: &Offsets, last: &Offsets) -> Result<Plan, Trouble> {
+fn limited(wanted: &Offsets, first: &Offsets, last: &Offsets) -> Result<Plan, Error> {
     let mut plan = Plan::default();
     for (partition, &wanted) in wanted {
         let (Some(first), Some(last)) = (first.get(partition), last.get(partition)) else {
-            return Err(format!("{}-{}: UNKNOWN_TOPIC_OR_PARTITION", partition.0, partition.1).into());
+            return Err(failure!("{}-{}: UNKNOWN_TOPIC_OR_PARTITION", partition.0, partition.1));
         };
         // A log may be cut between the two answers.
         let given = wanted.min(*last).max(*first);
@@ -161,7 +160,7 @@ fn limited(wanted: &Offsets, first: &Offsets, last: &Offsets) -> Result<Plan, Tr
     Ok(plan)
 }
 
-fn by_time(groups: &mut Groups, partitions: &[TopicPartition], ms: i64) -> Result<Plan, Trouble> {
+fn by_time(groups: &mut Groups, partitions: &[TopicPartition], ms: i64) -> Result<Plan, Error> {
     // In this order, no record that is written in between is skipped.
     let mut ends = groups.log_offsets(partitions, OffsetSpec::Latest)?;
     let mut offsets = groups.log_offsets(partitions, OffsetSpec::At(ms))?;
@@ -199,13 +198,13 @@ mod tests {
         let partitions = [0, 1].map(|index| ("t".to_owned(), index));
         let plan = |list| with_all(&partitions, Plan { offsets: offsets(list), limits: Vec::new() });
         assert!(plan(&[(0, 5), (1, 7)]).is_ok());
-        assert!(plan(&[(0, 5)]).is_err_and(|why| why.to_string().contains("t-1")));
+        assert!(plan(&[(0, 5)]).is_err_and(|why| why.message().contains("t-1")));
     }
 
     #[test]
     fn only_committed_offsets_can_be_shifted() {
         let (committed, partition) = (offsets(&[(0, 5)]), |index| ("t".to_owned(), index));
         assert_eq!(shifted(&[partition(0)], &committed, -7), Ok(offsets(&[(0, -2)])));
-        assert!(shifted(&[partition(0), partition(1)], &committed, 1).is_err_and(|why| why.contains("t-1")));
+        assert!(shifted(&[partition(0), partition(1)], &committed, 1).is_err_and(|why| why.message().contains("t-1")));
     }
 }

@@ -2,6 +2,7 @@
 
 use super::in_words::printable;
 use super::offset_reset::Offsets;
+use coreline_formats::{Error, failure};
 use std::fmt::Write as _;
 
 /// Longer cells are always in quotes, as in Kafka's tool.
@@ -15,7 +16,7 @@ fn separator(line: &str) -> char {
 
 /// Splits a line into its cells. Quotes around a cell are no part of it; two quotes in it stand for one. Spaces around
 /// cells, and a separator at the end of the line, are ignored.
-fn parse_line(line: &str, separator: char) -> Result<Vec<String>, String> {
+fn parse_line(line: &str, separator: char) -> Result<Vec<String>, Error> {
     let mut cells = Vec::new();
     let mut rest = line.trim();
     while !rest.is_empty() {
@@ -33,14 +34,14 @@ fn parse_line(line: &str, separator: char) -> Result<Vec<String>, String> {
         rest = match after.strip_prefix(separator) {
             Some(next) => next.trim_start_matches(is_blank),
             None if after.is_empty() => after,
-            None => return Err(format!("expected {separator:?} after the quote, found {after:?}")),
+            None => return Err(failure!("expected {separator:?} after the quote, found {after:?}")),
         };
     }
     Ok(cells)
 }
 
 /// Reads a cell behind its first quote. Returns it, and the text after its last quote.
-fn quoted_cell(text: &str) -> Result<(String, &str), String> {
+fn quoted_cell(text: &str) -> Result<(String, &str), Error> {
     let mut cell = String::new();
     let mut rest = text;
     loop {
@@ -73,13 +74,13 @@ pub fn format_line(cells: &[&str]) -> String {
 }
 
 /// Parses lines of `[group,]topic,partition,offset`, and skips those of other groups.
-pub fn parse_csv(file: &str, group: &str, only: bool) -> Result<Offsets, String> {
+pub fn parse_csv(file: &str, group: &str, only: bool) -> Result<Offsets, Error> {
     let (mut found, file) = (Offsets::new(), file.replace("\r\n", "\n").replace('\r', "\n"));
     // Spreadsheets save empty rows as separators.
     let is_blank = |line: &str| line.chars().all(|c| c.is_whitespace() || [',', ';'].contains(&c));
     for (index, line) in file.lines().enumerate().filter(|(_, line)| !is_blank(line)) {
-        let wrong = || format!("line {}: {line:?}: expected [group,]topic,partition,offset", index + 1);
-        let cells = parse_line(line, separator(line)).map_err(|why| format!("{}: {why}", wrong()))?;
+        let wrong = || failure!("line {}: {line:?}: expected [group,]topic,partition,offset", index + 1);
+        let cells = parse_line(line, separator(line)).map_err(|why| why.about(wrong()))?;
         let cells: Vec<&str> = cells.iter().map(String::as_str).collect();
         let (topic, partition, offset) = match cells[..] {
             [topic, partition, offset] if only => (topic, partition, offset),
@@ -91,7 +92,7 @@ pub fn parse_csv(file: &str, group: &str, only: bool) -> Result<Offsets, String>
         found.insert((topic.to_owned(), partition), offset.parse().map_err(|_| wrong())?);
     }
     // With several groups, the file need not have offsets of each.
-    if found.is_empty() && only { Err(format!("No reset plan for group {group} found")) } else { Ok(found) }
+    if found.is_empty() && only { Err(failure!("No reset plan for group {group} found")) } else { Ok(found) }
 }
 
 #[cfg(test)]

@@ -2,23 +2,24 @@
 
 use super::groups::{PARTITIONS_MAX, TopicPartition};
 use super::leaders::{Leaders, trouble};
-use super::{Admin, Trouble, grouped};
+use super::{Admin, grouped};
 use coreline_config::tiering::REMOTE_SIZE_TAG;
 use coreline_connection::{Client, ClientResult, OffsetSpec};
+use coreline_formats::Error;
 use std::collections::BTreeMap;
 
 /// What leaders have told of partitions.
 #[derive(Debug)]
 pub struct Lookup<T> {
     /// The value of each partition, or why it has none. One that a response has left out is missing.
-    pub partitions: BTreeMap<TopicPartition, Result<T, Trouble>>,
+    pub partitions: BTreeMap<TopicPartition, Result<T, Error>>,
     /// The first failure of a whole request.
-    pub unanswered: Option<Trouble>,
+    pub unanswered: Option<Error>,
 }
 
 impl<T> Lookup<T> {
     /// Returns the values, unless a partition has an error.
-    pub fn all(self) -> Result<BTreeMap<TopicPartition, T>, Trouble> {
+    pub fn all(self) -> Result<BTreeMap<TopicPartition, T>, Error> {
         self.partitions.into_iter().map(|(at, value)| Ok((at, value?))).collect()
     }
 
@@ -77,7 +78,7 @@ impl Leaders {
         for at in partitions {
             match self.of(&at.0, at.1) {
                 Ok(leader) => led.push((leader, at)),
-                Err(trouble) => drop(found.partitions.insert(at.clone(), Err(trouble))),
+                Err(error) => drop(found.partitions.insert(at.clone(), Err(error))),
             }
         }
         for (leader, led) in grouped(led) {
@@ -89,10 +90,10 @@ impl Leaders {
                         (at, value)
                     })),
                     // A broker that does not respond would not do so for its other partitions, either.
-                    Err(trouble) => {
+                    Err(error) => {
                         let rest = &led[number * PARTITIONS_MAX..];
-                        found.partitions.extend(rest.iter().map(|at| ((*at).clone(), Err(trouble.clone()))));
-                        found.unanswered.get_or_insert(trouble);
+                        found.partitions.extend(rest.iter().map(|at| ((*at).clone(), Err(error.clone()))));
+                        found.unanswered.get_or_insert(error);
                         break;
                     }
                 }
@@ -109,6 +110,7 @@ mod tests {
     use crate::topic_name;
     use bytes::Bytes;
     use coreline_connection::{Cluster, ConnectOptions, Node, Route, Topic};
+    use coreline_formats::ErrorKind;
     use coreline_formats::error_code::ErrorCode;
     use kafka_protocol::messages::api_versions_response::ApiVersion;
     use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
@@ -153,11 +155,13 @@ mod tests {
 
         let found = leaders.offsets(&all[..3], OffsetSpec::Latest, false);
         let each: Vec<_> = found.partitions.values().collect();
-        assert!(matches!(each[..], [Ok(5), Err(Trouble::Refused(29, _)), Err(Trouble::Passing(_))]), "{each:?}");
+        let [Ok(5), Err(refused), Err(without_leader)] = each[..] else { panic!("{each:?}") };
+        assert_eq!((refused.kind(), refused.code()), (ErrorKind::Refused, Some(29)));
+        assert!(without_leader.is_transient(), "{without_leader:?}");
         assert!(found.unanswered.is_none() && found.all().is_err());
 
         let found = leaders.offsets(&all, OffsetSpec::Latest, false);
-        assert!(matches!(found.unanswered, Some(Trouble::Passing(_))));
+        assert!(found.unanswered.as_ref().is_some_and(Error::is_transient));
         assert_eq!((found.partitions.len(), brokers.0.load(Ordering::Relaxed)), (all.len(), 1));
         assert_eq!(found.known(), BTreeMap::from([(all[0].clone(), 5)]));
     }

@@ -17,8 +17,9 @@ use super::leaders::{Leaders, may_find_leader};
 use super::missing_replicas::{MissingReplicas, not_in_sync};
 use super::reassignments::Reassignments;
 use super::status::Tell;
-use super::{Admin, RETRY, error_reason, grouped};
+use super::{Admin, RETRY, grouped, refused_with_reason};
 use coreline_connection::{Client, OffsetSpec, Topic};
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,18 +29,18 @@ const RETRIES: usize = 20;
 /// Topics by name.
 pub(crate) type Topics = BTreeMap<String, Topic>;
 /// The end offset of each partition, or the reason why it is not available.
-pub(crate) type Ends = BTreeMap<TopicPartition, Result<i64, String>>;
+pub(crate) type Ends = BTreeMap<TopicPartition, Result<i64, Error>>;
 /// The end offset of each partition, or Kafka's error code.
 type Offsets = BTreeMap<TopicPartition, Result<i64, i16>>;
 
 /// The requests of a survey.
 pub(crate) trait Brokers {
     /// Pauses, and then returns fresh metadata of these topics.
-    fn refresh(&mut self, topics: &[&str]) -> Result<Topics, String>;
+    fn refresh(&mut self, topics: &[&str]) -> Result<Topics, Error>;
     /// Returns the reassignments in progress; none if they are unknown.
     fn reassignments(&mut self) -> Reassignments;
     /// Asks one leader for the end offsets of partitions, by topic.
-    fn end_offsets(&mut self, leader: i32, partitions: &BTreeMap<&str, Vec<i32>>) -> Result<Offsets, String>;
+    fn end_offsets(&mut self, leader: i32, partitions: &BTreeMap<&str, Vec<i32>>) -> Result<Offsets, Error>;
 }
 
 /// The brokers of a real cluster.
@@ -50,7 +51,7 @@ pub(crate) struct Connections<'a> {
 }
 
 impl Brokers for Connections<'_> {
-    fn refresh(&mut self, topics: &[&str]) -> Result<Topics, String> {
+    fn refresh(&mut self, topics: &[&str]) -> Result<Topics, Error> {
         std::thread::sleep(RETRY);
         Ok(self.leaders.refresh(Some(topics))?.topics.clone())
     }
@@ -59,7 +60,7 @@ impl Brokers for Connections<'_> {
         self.admin.as_mut().and_then(|client| Admin::new(client).visible_reassignments().ok()).unwrap_or_default()
     }
 
-    fn end_offsets(&mut self, leader: i32, partitions: &BTreeMap<&str, Vec<i32>>) -> Result<Offsets, String> {
+    fn end_offsets(&mut self, leader: i32, partitions: &BTreeMap<&str, Vec<i32>>) -> Result<Offsets, Error> {
         let client = self.leaders.client(leader);
         Ok(client.and_then(|client| client.list_offsets_of(partitions, OffsetSpec::Latest))?)
     }
@@ -84,7 +85,7 @@ impl Survey {
         topics: Topics,
         reassignments: Option<Reassignments>,
         tell: Tell<'_>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         let mut survey = Self { missing: not_in_sync(&topics), topics, ..Self::default() };
         let is_consistent = reassignments.is_some();
         if !survey.missing.is_empty() {
@@ -143,7 +144,7 @@ impl Survey {
         brokers: &mut impl Brokers,
         partitions: Vec<TopicPartition>,
         tell: Tell<'_>,
-    ) -> Result<Vec<TopicPartition>, String> {
+    ) -> Result<Vec<TopicPartition>, Error> {
         let (mut retriable, mut by_leader) = (Vec::new(), BTreeMap::<i32, Vec<TopicPartition>>::new());
         for at in partitions {
             if let Some(leader) =
@@ -153,7 +154,7 @@ impl Survey {
             }
         }
         for (leader, partitions) in by_leader {
-            let mut problem = (leader < 0).then(|| error_reason(ErrorCode::LeaderNotAvailable.code(), None));
+            let mut problem = (leader < 0).then(|| refused_with_reason(ErrorCode::LeaderNotAvailable.code(), None));
             for asked in partitions.chunks(PARTITIONS_MAX) {
                 tell(format_args!("partitions checked: {}", self.ends.len()))?;
                 let by_topic = grouped(asked.iter().map(|(topic, partition)| (topic.as_str(), *partition)));
@@ -165,9 +166,9 @@ impl Survey {
                         Ok(Some(Ok(end))) => Ok(*end),
                         Ok(Some(Err(code))) => {
                             retriable.extend(may_find_leader(*code).then(|| at.clone()));
-                            Err(error_reason(*code, None))
+                            Err(refused_with_reason(*code, None))
                         }
-                        Ok(None) => Err("the partition is missing from the ListOffsets response".to_owned()),
+                        Ok(None) => Err("the partition is missing from the ListOffsets response".into()),
                         Err(why) => Err(why.clone()),
                     };
                     self.ends.insert(at.clone(), end);
@@ -212,7 +213,7 @@ mod tests {
     }
 
     impl Brokers for Fake {
-        fn refresh(&mut self, _topics: &[&str]) -> Result<Topics, String> {
+        fn refresh(&mut self, _topics: &[&str]) -> Result<Topics, Error> {
             self.refreshes += 1;
             Ok(self.now.clone())
         }
@@ -221,7 +222,7 @@ mod tests {
             Reassignments::from([(at(), Reassignment { adding: self.adding.clone(), ..Reassignment::default() })])
         }
 
-        fn end_offsets(&mut self, leader: i32, _: &BTreeMap<&str, Vec<i32>>) -> Result<Offsets, String> {
+        fn end_offsets(&mut self, leader: i32, _: &BTreeMap<&str, Vec<i32>>) -> Result<Offsets, Error> {
             let error =
                 if self.now["t"].leaders == [leader] { self.error } else { Some(ErrorCode::NotLeaderOrFollower) };
             Ok(Offsets::from([(at(), error.map_or(Ok(7), |error| Err(error.code())))]))
@@ -259,7 +260,7 @@ mod tests {
             let state = topics(leader, &[1], &[1]);
             let mut cluster = Fake { error, ..Fake::with(state.clone()) };
             let survey = cluster.survey(state);
-            assert!(survey.ends[&at()].as_ref().is_err_and(|why| why.starts_with(expected)), "{survey:?}");
+            assert!(survey.ends[&at()].as_ref().is_err_and(|why| why.message().starts_with(expected)), "{survey:?}");
             assert_eq!(cluster.refreshes, refreshes, "{expected}");
         }
     }

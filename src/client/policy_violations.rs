@@ -4,11 +4,12 @@
 use super::in_words::counted;
 use super::settings::{Extra, Kind};
 use super::status::Broker;
-use super::{Admin, error_reason};
+use super::{Admin, refused_with_reason};
 use coreline_cluster::controller::commands::PolicyCheck;
 use coreline_config::Source;
 use coreline_config::policy::{self, Policy, Settings, Shape};
 use coreline_connection::{Client, ConnectOptions, Topic};
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use serde_json::{Value, json};
@@ -35,12 +36,12 @@ impl PolicyViolations {
         let mut found = Self::default();
         let serving = brokers.iter().filter(|broker| broker.version.is_some() && !broker.is_fenced);
         if let Some(broker) = serving.min_by_key(|broker| broker.problem.is_some()) {
-            found.failure = found.check_all(&broker.address, options).err();
+            found.failure = found.check_all(&broker.address, options).err().map(Error::into_message);
         }
         found
     }
 
-    fn check_all(&mut self, address: &str, options: &ConnectOptions) -> Result<(), String> {
+    fn check_all(&mut self, address: &str, options: &ConnectOptions) -> Result<(), Error> {
         let mut client = Client::connect(address, options)?;
         let described = Admin::new(&mut client).describe_configs(Kind::Broker, &[""], None, Extra::Nothing)?;
         let (_, cluster) = settings_of(described.first().ok_or("the response has no settings")?)?;
@@ -66,7 +67,7 @@ impl PolicyViolations {
                 let Some(topic) = topics.get(name).filter(|_| !is_deleted) else { continue };
                 match settings_of(&described) {
                     Ok(settings) => self.check(&policies, (name, topic), &settings),
-                    Err(why) => result = Err(format!("topic {name}: {why}")),
+                    Err(why) => result = Err(why.about(format_args!("topic {name}"))),
                 }
             }
         }
@@ -102,9 +103,9 @@ impl PolicyViolations {
 }
 
 /// Returns the settings that a topic has itself, and all others.
-fn settings_of(described: &DescribeConfigsResult) -> Result<(Settings, Settings), String> {
+fn settings_of(described: &DescribeConfigsResult) -> Result<(Settings, Settings), Error> {
     if described.error_code != 0 {
-        return Err(error_reason(described.error_code, described.error_message.as_deref()));
+        return Err(refused_with_reason(described.error_code, described.error_message.as_deref()));
     }
     let (mut own, mut others) = (Settings::new(), Settings::new());
     for setting in &described.configs {

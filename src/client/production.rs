@@ -9,6 +9,7 @@ use super::{Admin, ClusterAccess, check_code, grouped};
 use coreline_cluster::controller::object_store::production_of;
 use coreline_config::{AUTHORIZER_KEY, Source, backup, deletion, racks, tiering};
 use coreline_connection::Client;
+use coreline_formats::Error;
 use coreline_security::{certificate_expiry, keyring};
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
 use serde_json::{Value, json};
@@ -112,13 +113,13 @@ struct Facts {
     failures: Vec<String>,
 }
 
-fn describe(client: &mut Client, kind: Kind, names: &[String]) -> Result<Vec<(String, Settings)>, String> {
+fn describe(client: &mut Client, kind: Kind, names: &[String]) -> Result<Vec<(String, Settings)>, Error> {
     let durable = DURABLE.map(|(key, ..)| key);
     let keys = (kind == Kind::Topic).then_some(&durable[..]);
     let results = Admin::new(client).describe_configs(kind, names, keys, Extra::Nothing)?;
     let read = |result: DescribeConfigsResult| {
         let name = result.resource_name.to_string();
-        check_code(result.error_code, result.error_message.as_ref()).map_err(|why| format!("{name}: {why}"))?;
+        check_code(result.error_code, result.error_message.as_ref()).map_err(|why| why.about(&name))?;
         Ok((name, Settings(result.configs)))
     };
     results.into_iter().map(read).collect()
@@ -135,7 +136,7 @@ impl Facts {
             .collect();
         let responses = on_each(&mut nodes, |node| {
             let name = [node.id.to_string()];
-            describe(node.client()?, Kind::Broker, &name)?.pop().ok_or_else(|| "the response is empty".to_owned())
+            describe(node.client()?, Kind::Broker, &name)?.pop().ok_or_else(|| "the response is empty".into())
         });
         for (node, response) in nodes.iter().zip(responses) {
             match response {
@@ -149,7 +150,7 @@ impl Facts {
         facts
     }
 
-    fn gather_topics(&mut self, access: &ClusterAccess) -> Result<(), String> {
+    fn gather_topics(&mut self, access: &ClusterAccess) -> Result<(), Error> {
         let mut client = Client::connect(&access.servers, &access.options)?;
         let topics = client.metadata(None)?.topics;
         let few = topics.iter().filter(|(_, topic)| topic.replicas.iter().any(|replicas| replicas.len() < COPIES));

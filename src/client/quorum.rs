@@ -6,6 +6,7 @@ use super::{Admin, RETRY, check_code, str_bytes, topic_name};
 use coreline_cluster::controller::NamedAddress;
 use coreline_config::Endpoint;
 use coreline_connection::{Client, ConnectOptions, host_port};
+use coreline_formats::Error;
 use kafka_protocol::messages::add_raft_voter_request::Listener;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::describe_quorum_response::{Node, ReplicaState};
@@ -56,7 +57,7 @@ pub struct Quorum {
 
 impl Quorum {
     /// Asks any node for the state of the quorum.
-    pub fn describe(client: &mut Client) -> Result<Self, String> {
+    pub fn describe(client: &mut Client) -> Result<Self, Error> {
         let partitions = vec![PartitionData::default().with_partition_index(0)];
         let log = TopicData::default().with_topic_name(topic_name("__cluster_metadata")).with_partitions(partitions);
         Self::read(client.call(&DescribeQuorumRequest::default().with_topics(vec![log]))?)
@@ -64,7 +65,7 @@ impl Quorum {
 
     /// Asks like [`describe`](Self::describe), and again if a voter seems not to answer: a leader forgets several times
     /// a second who has answered.
-    pub fn describe_patiently(client: &mut Client) -> Result<Self, String> {
+    pub fn describe_patiently(client: &mut Client) -> Result<Self, Error> {
         let mut quorum = Self::describe(client)?;
         for _ in 0..ASKED_AGAIN {
             if !quorum.voters.iter().any(|voter| quorum.is_silent(voter)) {
@@ -76,7 +77,7 @@ impl Quorum {
         Ok(quorum)
     }
 
-    fn read(response: DescribeQuorumResponse) -> Result<Self, String> {
+    fn read(response: DescribeQuorumResponse) -> Result<Self, Error> {
         check_code(response.error_code, response.error_message.as_ref())?;
         let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
         let partition = partition.ok_or("The DescribeQuorum response has no metadata log")?;
@@ -186,7 +187,7 @@ pub fn objection_to_voters(count_after: usize) -> Option<&'static str> {
 impl Admin<'_> {
     /// Gives a controller a vote, and waits until the change is complete. Returns what the controllers say about it, if
     /// they say anything.
-    pub fn add_voter(&mut self, voter: &NewVoter) -> Result<Option<String>, String> {
+    pub fn add_voter(&mut self, voter: &NewVoter) -> Result<Option<String>, Error> {
         let listener = |l: &NamedAddress| {
             Listener::default().with_name(str_bytes(&l.name)).with_host(str_bytes(&l.host)).with_port(l.port)
         };
@@ -202,7 +203,7 @@ impl Admin<'_> {
     }
 
     /// Takes the vote from a controller, and waits until the change is complete. Returns what [`Self::add_voter`] does.
-    pub fn remove_voter(&mut self, id: i32, directory: Uuid) -> Result<Option<String>, String> {
+    pub fn remove_voter(&mut self, id: i32, directory: Uuid) -> Result<Option<String>, Error> {
         let request = RemoveRaftVoterRequest::default()
             .with_cluster_id(None)
             .with_voter_id(id)
@@ -219,15 +220,15 @@ pub fn connect_to_any(
     brokers: Option<&str>,
     controllers: Option<&str>,
     options: &ConnectOptions,
-) -> Result<Client, String> {
+) -> Result<Client, Error> {
     match (brokers, controllers) {
         (_, Some(controllers)) => connect_to_controller(controllers, options),
         (Some(brokers), None) => Ok(Client::connect(brokers, options)?),
-        (None, None) => Err("one of the arguments --bootstrap-server --bootstrap-controller is required".to_owned()),
+        (None, None) => Err("one of the arguments --bootstrap-server --bootstrap-controller is required".into()),
     }
 }
 
-fn connect_to_controller(controllers: &str, options: &ConnectOptions) -> Result<Client, String> {
+fn connect_to_controller(controllers: &str, options: &ConnectOptions) -> Result<Client, Error> {
     let mut client = Client::connect(controllers, options)?;
     let described = Admin::new(&mut client).describe_nodes(Listing::Controllers)?;
     let active = described.brokers.iter().find(|node| node.broker_id == described.controller_id);
@@ -311,7 +312,7 @@ mod tests {
             (None, None, "one of the arguments --bootstrap-server --bootstrap-controller is required"),
         ] {
             let why = connect_to_any(brokers, controllers, &options).expect_err(expected);
-            assert!(why.starts_with(expected), "{why}");
+            assert!(why.message().starts_with(expected), "{why}");
         }
     }
 
@@ -322,10 +323,10 @@ mod tests {
             Quorum::read(DescribeQuorumResponse::default().with_topics(vec![log])).expect_err("an error")
         };
         let partition = response::PartitionData::default().with_error_code(6);
-        assert_eq!(answer(partition.clone()), "NOT_LEADER_OR_FOLLOWER");
-        assert_eq!(answer(partition.with_error_message(Some(str_bytes("No.")))), "No.");
+        assert_eq!(answer(partition.clone()), Error::refused(6, "NOT_LEADER_OR_FOLLOWER"));
+        assert_eq!(answer(partition.with_error_message(Some(str_bytes("No.")))), Error::refused(6, "No."));
         let failed = DescribeQuorumResponse::default().with_error_code(31);
-        assert_eq!(Quorum::read(failed), Err("CLUSTER_AUTHORIZATION_FAILED".to_owned()));
+        assert_eq!(Quorum::read(failed), Err(Error::refused(31, "CLUSTER_AUTHORIZATION_FAILED")));
         assert!(Quorum::read(DescribeQuorumResponse::default()).is_err());
     }
 }

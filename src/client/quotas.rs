@@ -2,8 +2,9 @@
 
 use super::in_words::parse_bytes;
 use super::topic_changes::Mode;
-use super::{Admin, Trouble, check_code, str_bytes};
+use super::{Admin, check_code, str_bytes};
 use coreline_connection::ClientResult;
+use coreline_formats::{Error, failure};
 use coreline_security::quota::QuotaKey;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::alter_client_quotas_response::EntryData as Altered;
@@ -40,24 +41,24 @@ pub struct QuotaChange<'a> {
 }
 
 /// Parses the name of a quota.
-pub fn parse_key(text: &str) -> Result<QuotaKey, String> {
+pub fn parse_key(text: &str) -> Result<QuotaKey, Error> {
     QuotaKey::parse(text.trim())
-        .ok_or_else(|| format!("expected one of {}", QuotaKey::ALL.map(QuotaKey::name).join(", ")))
+        .ok_or_else(|| failure!("expected one of {}", QuotaKey::ALL.map(QuotaKey::name).join(", ")))
 }
 
 /// Parses `QUOTA=VALUE`. A byte rate may have a unit.
-pub fn parse_quota(text: &str) -> Result<(QuotaKey, f64), String> {
+pub fn parse_quota(text: &str) -> Result<(QuotaKey, f64), Error> {
     let (key, value) = text.split_once('=').ok_or("expected QUOTA=VALUE, such as producer_byte_rate=10MiB")?;
     let key = parse_key(key)?;
     let is_bytes = matches!(key, QuotaKey::ProducerByteRate | QuotaKey::ConsumerByteRate);
     let value = if is_bytes { parse_bytes(value).ok().map(|count| count as f64) } else { value.trim().parse().ok() };
     let expected = if is_bytes { "bytes per second, such as 1048576 or 1MiB" } else { "a number above 0" };
-    Ok((key, value.filter(|value| value.is_finite() && *value > 0.0).ok_or_else(|| format!("expected {expected}"))?))
+    Ok((key, value.filter(|value| value.is_finite() && *value > 0.0).ok_or_else(|| failure!("expected {expected}"))?))
 }
 
 impl Admin<'_> {
     /// Returns the quotas of these entities. Unless `is_strict`, also those of entities that have further parts.
-    pub fn quotas_of(&mut self, filter: &QuotaFilter, is_strict: bool) -> Result<Vec<Described>, String> {
+    pub fn quotas_of(&mut self, filter: &QuotaFilter, is_strict: bool) -> Result<Vec<Described>, Error> {
         let names = filter.names.iter().map(Some).chain(std::iter::repeat(None));
         let component = |(kind, name): (&&str, Option<&String>)| {
             let (match_type, name) = match name.map(String::as_str) {
@@ -103,7 +104,7 @@ impl Admin<'_> {
         entity: impl Iterator<Item = (&'a str, &'a str)>,
         changes: &[(&str, Option<f64>)],
         mode: Mode,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), Error> {
         let entity: Vec<_> = entity.map(|(kind, name)| (kind, (!name.is_empty()).then_some(name))).collect();
         let results = self.alter_quotas(&[QuotaChange { entity, quotas: changes.to_vec() }], mode)?;
         results.iter().try_for_each(|result| check_code(result.error_code, result.error_message.as_ref()))
@@ -117,23 +118,23 @@ impl Admin<'_> {
         set: &BTreeMap<String, String>,
         delete: &[String],
         mode: Mode,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let known = self.quotas_of(entity, true)?;
         let is_known =
             |key: &&String| known.iter().flat_map(|entry| &entry.values).any(|value| value.key.as_str() == **key);
         let unknown: Vec<&str> = delete.iter().filter(|key| !is_known(key)).map(String::as_str).collect();
         if !unknown.is_empty() {
-            return Err(format!("Invalid config(s): {}", unknown.join(",")));
+            return Err(failure!("Invalid config(s): {}", unknown.join(",")));
         }
         let mut ops = Vec::with_capacity(set.len() + delete.len());
         for (key, text) in set {
-            let wrong = || format!("Cannot parse quota configuration value for {key}: {text}");
+            let wrong = || failure!("Cannot parse quota configuration value for {key}: {text}");
             let value = text.trim().parse().map_err(|_| wrong())?;
             ops.push((key.as_str(), Some(value)));
         }
         ops.extend(delete.iter().map(|key| (key.as_str(), None)));
         let parts = entity.types.iter().zip(&entity.names).map(|(kind, name)| (*kind, name.as_str()));
-        Ok(self.change_quotas(parts, &ops, mode)?)
+        self.change_quotas(parts, &ops, mode)
     }
 }
 
@@ -154,7 +155,7 @@ mod tests {
         for wrong in
             ["producer_byte_rate", "producer_byte_rate=1M", "request_percentage=1KiB", "rate=1", "consumer_byte_rate=0"]
         {
-            assert!(parse_quota(wrong).is_err_and(|why| why.starts_with("expected ")), "{wrong}");
+            assert!(parse_quota(wrong).is_err_and(|why| why.message().starts_with("expected ")), "{wrong}");
         }
     }
 

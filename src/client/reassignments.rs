@@ -16,6 +16,7 @@ use super::admin::TIMEOUT_MS;
 use super::groups::TopicPartition;
 use super::{Admin, check_code, error_message, topic_name};
 use coreline_connection::{ClientResult, Topic};
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::{
@@ -40,7 +41,7 @@ pub type Reassignments = BTreeMap<TopicPartition, Reassignment>;
 
 impl Admin<'_> {
     /// Returns all partitions that are getting other replicas.
-    pub fn reassignments(&mut self) -> Result<Reassignments, String> {
+    pub fn reassignments(&mut self) -> Result<Reassignments, Error> {
         let response = self.client.call(&request())?;
         check_code(response.error_code, response.error_message.as_ref())?;
         Ok(read(&response))
@@ -48,7 +49,7 @@ impl Admin<'_> {
 
     /// Returns those that the broker tells this client, for a description of topics. As in Kafka's tool, there are none on
     /// old brokers, which do not know the API, and for users who may not describe the cluster.
-    pub fn visible_reassignments(&mut self) -> Result<Reassignments, String> {
+    pub fn visible_reassignments(&mut self) -> Result<Reassignments, Error> {
         if self.client.version_of::<ListPartitionReassignmentsRequest>().is_err() {
             return Ok(Reassignments::new());
         }
@@ -88,7 +89,7 @@ impl Admin<'_> {
     }
 
     /// Returns the replicas of all partitions of these topics. Unknown topics are left out.
-    pub fn replicas_of_topics(&mut self, topics: &BTreeSet<&str>) -> Result<Replicas, String> {
+    pub fn replicas_of_topics(&mut self, topics: &BTreeSet<&str>) -> Result<Replicas, Error> {
         let wanted = self.client.metadata(None)?.topics.into_iter().filter(|(name, _)| topics.contains(name.as_str()));
         let partitions = |(name, topic): (String, Topic)| {
             (0..).zip(topic.replicas).map(move |(index, ids)| ((name.clone(), index), ids))
@@ -97,7 +98,7 @@ impl Admin<'_> {
     }
 }
 
-fn visible(response: &ListPartitionReassignmentsResponse) -> Result<Reassignments, String> {
+fn visible(response: &ListPartitionReassignmentsResponse) -> Result<Reassignments, Error> {
     if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
         return Ok(Reassignments::new());
     }
@@ -146,6 +147,9 @@ mod tests {
         let answer =
             |code: ErrorCode| visible(&ListPartitionReassignmentsResponse::default().with_error_code(code.code()));
         assert_eq!(answer(ErrorCode::ClusterAuthorizationFailed), Ok(Reassignments::new()));
-        assert_eq!(answer(ErrorCode::NotController), Err("NOT_CONTROLLER".to_owned()));
+        assert_eq!(
+            answer(ErrorCode::NotController),
+            Err(Error::refused(ErrorCode::NotController.code(), "NOT_CONTROLLER"))
+        );
     }
 }

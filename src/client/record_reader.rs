@@ -4,10 +4,11 @@
 use super::fetched_records::Fetched;
 use super::groups::TopicPartition;
 use super::leaders::{Leaders, Topics, trouble};
-use super::{Outage, RETRY, Trouble, error_reason};
+use super::{Outage, RETRY, error_reason};
 use clap::ValueEnum;
 use coreline_connection::{Client, FetchLimits, FetchedBatches, Marks, OffsetSpec, Positions};
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::{Error, failure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -70,7 +71,7 @@ pub struct Reader {
     /// The topics whose new partitions are read, too, and the time of the next look for them.
     followed: Option<(Topics, Instant)>,
     /// An error that is returned after the records that came with it.
-    failed: Option<String>,
+    failed: Option<Error>,
     outage: Outage,
     /// Records that are not committed get their marks.
     marks: bool,
@@ -78,7 +79,7 @@ pub struct Reader {
 
 type Offsets = BTreeMap<TopicPartition, i64>;
 /// Decodes the batches of a partition from an offset on. Returns the offset after the last one, if there is one, with the result.
-type Decode<T> = fn(FetchedBatches, i64, &Marks) -> Result<(Option<i64>, T), String>;
+type Decode<T> = fn(FetchedBatches, i64, &Marks) -> Result<(Option<i64>, T), Error>;
 
 impl Reader {
     /// Creates a reader without partitions.
@@ -135,19 +136,19 @@ impl Reader {
         partitions: Vec<TopicPartition>,
         committed: Offsets,
         otherwise: OffsetSpec,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), Error> {
         self.assign(partitions, Start::Spec(otherwise));
         self.committed = committed;
         match self.seek(Start::Spec(otherwise)) {
             // The next polls ask again.
-            Err(Trouble::Passing(_)) => Ok(()),
+            Err(error) if error.is_transient() => Ok(()),
             sought => sought,
         }
     }
 
     /// Sets the positions of the partitions that wait for that, as far as their leaders answer: one lost broker must
     /// not keep the others from being read.
-    fn seek(&mut self, start: Start) -> Result<(), Trouble> {
+    fn seek(&mut self, start: Start) -> Result<(), Error> {
         let (mut by_leader, mut trouble) = (BTreeMap::<i32, Vec<TopicPartition>>::new(), None);
         for (topic, partition) in &self.waiting {
             match self.leaders.of(topic, *partition) {
@@ -168,7 +169,7 @@ impl Reader {
     }
 
     /// Sets the positions of partitions that have the same leader.
-    fn seek_in(&mut self, partitions: &[TopicPartition], start: Start) -> Result<(), Trouble> {
+    fn seek_in(&mut self, partitions: &[TopicPartition], start: Start) -> Result<(), Error> {
         let ends = self.list_offsets(partitions, OffsetSpec::Latest)?;
         let found = match start {
             Start::Offset(_) | Start::Spec(OffsetSpec::Latest) => Offsets::new(),
@@ -197,7 +198,7 @@ impl Reader {
     }
 
     /// Returns the committed offsets of partitions, as far as their logs still have them.
-    fn committed_in(&mut self, partitions: &[TopicPartition]) -> Result<Offsets, Trouble> {
+    fn committed_in(&mut self, partitions: &[TopicPartition]) -> Result<Offsets, Error> {
         let known = |partition: &TopicPartition| Some((partition.clone(), *self.committed.get(partition)?));
         let mut committed: Offsets = partitions.iter().filter_map(known).collect();
         if committed.is_empty() {
@@ -236,48 +237,48 @@ impl Reader {
 
     /// Fetches the next records. Waits up to `wait` for the first byte. Returns no records while a broker does not
     /// answer.
-    pub fn poll(&mut self, wait: Duration) -> Result<Vec<Fetched>, String> {
+    pub fn poll(&mut self, wait: Duration) -> Result<Vec<Fetched>, Error> {
         self.poll_with(wait, |part, from, marks| {
             Fetched::decode_marked(part, from, marks).map(|part| (part.next_offset, part))
         })
     }
 
     /// Does the same for a caller that decodes the batches itself. The first one may begin before the position.
-    pub fn poll_batches(&mut self, wait: Duration) -> Result<Vec<FetchedBatches>, String> {
+    pub fn poll_batches(&mut self, wait: Duration) -> Result<Vec<FetchedBatches>, Error> {
         self.poll_with(wait, |part, _, _| {
             let last = part.complete().map_while(Result::ok).last();
             Ok((last.map(|batch| batch.header.next_offset().0), part))
         })
     }
 
-    fn poll_with<T>(&mut self, wait: Duration, decode: Decode<T>) -> Result<Vec<T>, String> {
+    fn poll_with<T>(&mut self, wait: Duration, decode: Decode<T>) -> Result<Vec<T>, Error> {
         if let Some(why) = self.failed.take() {
             return Err(why);
         }
         let sought = self.begin.map_or(Ok(()), |start| self.seek(start));
         self.look_for_partitions();
         let (found, mut trouble) = self.fetch(wait, decode);
-        if matches!(trouble, None | Some(Trouble::Passing(_))) {
+        if trouble.as_ref().is_none_or(Error::is_transient) {
             trouble = sought.err().or(trouble);
         }
         match trouble {
             None => self.outage.end(),
-            Some(Trouble::Refused(_, why) | Trouble::Lasting(why)) if found.is_empty() => return Err(why),
-            Some(Trouble::Refused(_, why) | Trouble::Lasting(why)) => self.failed = Some(why),
-            Some(Trouble::Passing(why)) => {
-                self.outage.note(&why);
+            Some(error) if error.is_transient() => {
+                self.outage.note(error.message());
                 if found.is_empty() {
                     std::thread::sleep(RETRY.min(wait));
                 }
                 self.failed = self.refresh().err();
             }
+            Some(error) if found.is_empty() => return Err(error),
+            Some(error) => self.failed = Some(error),
         }
         Ok(found)
     }
 
     /// Requests the metadata again, after trouble with a leader. Leaves out a topic that was deleted, and fails if no
     /// other is left.
-    fn refresh(&mut self) -> Result<(), String> {
+    fn refresh(&mut self) -> Result<(), Error> {
         let names: BTreeSet<&str> = self.positions.keys().map(|(topic, _)| topic.as_str()).collect();
         let names: Vec<&str> = names.into_iter().collect();
         // If the request fails, the next fetch shows whether the trouble has passed.
@@ -290,7 +291,7 @@ impl Reader {
         self.positions.retain(|(name, _), _| *name != topic);
         self.waiting.retain(|(name, _)| *name != topic);
         if self.positions.is_empty() {
-            return Err(why);
+            return Err(why.into());
         }
         tracing::warn!("{why}; continuing with the other topics");
         Ok(())
@@ -308,7 +309,7 @@ impl Reader {
     }
 
     /// Fetches from all leaders. Returns what came, and the last trouble with a leader.
-    fn fetch<T>(&mut self, wait: Duration, decode: Decode<T>) -> (Vec<T>, Option<Trouble>) {
+    fn fetch<T>(&mut self, wait: Duration, decode: Decode<T>) -> (Vec<T>, Option<Error>) {
         let (mut by_leader, mut trouble) = (BTreeMap::<i32, Positions>::new(), None);
         for (at, offset) in &self.positions {
             let (topic, partition) = at;
@@ -360,7 +361,7 @@ impl Reader {
 
     /// Decodes the records of a partition, and moves the position behind them. Returns `None` if the partition has an error that
     /// the next fetch will not meet again.
-    fn accept<T>(&mut self, part: FetchedBatches, marks: &Marks, decode: Decode<T>) -> Result<Option<T>, Trouble> {
+    fn accept<T>(&mut self, part: FetchedBatches, marks: &Marks, decode: Decode<T>) -> Result<Option<T>, Error> {
         let key = (part.topic.clone(), part.partition);
         let name = format!("{}-{}", part.topic, part.partition);
         match part.error_code {
@@ -372,7 +373,7 @@ impl Reader {
             }
             code if code == ErrorCode::OffsetOutOfRange.code() => {
                 let at = self.positions.get(&key).copied().unwrap_or(0);
-                let error = || Trouble::Lasting(format!("{name}: offset {at} is out of range (OFFSET_OUT_OF_RANGE)"));
+                let error = || failure!("{name}: offset {at} is out of range (OFFSET_OUT_OF_RANGE)");
                 let reset = self.options.reset.ok_or_else(error)?;
                 let mut look_up =
                     |spec| self.list_offsets(std::slice::from_ref(&key), spec).map(|o| o.get(&key).copied());
@@ -390,7 +391,7 @@ impl Reader {
     }
 
     /// Looks up an offset of each of the partitions.
-    fn list_offsets(&mut self, partitions: &[TopicPartition], spec: OffsetSpec) -> Result<Offsets, Trouble> {
+    fn list_offsets(&mut self, partitions: &[TopicPartition], spec: OffsetSpec) -> Result<Offsets, Error> {
         self.leaders.offsets(partitions, spec, self.is_read_committed()).all()
     }
 }

@@ -10,6 +10,7 @@ use coreline_connection::{
     Cause, Cluster, Compression, ConnectOptions, NewRecord, ProduceOptions, ProduceRefusal, ProducerSequence,
     partition_of_key,
 };
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use std::collections::{BTreeMap, VecDeque};
 use std::io::Write;
@@ -156,7 +157,7 @@ fn forget(producer: &mut Option<Producer>, sequence: Option<ProducerSequence>) {
 
 impl Sender {
     /// Connects to the cluster, and finds the leaders of the topic.
-    pub fn open(servers: &str, options: SendOptions) -> Result<Self, String> {
+    pub fn open(servers: &str, options: SendOptions) -> Result<Self, Error> {
         let mut leaders = Leaders::connect(servers, &options.connection)?;
         leaders.wait_for(&options.topic)?;
         let cluster = leaders.cluster().clone();

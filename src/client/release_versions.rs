@@ -4,6 +4,7 @@
 use coreline_cluster::controller::features::{
     Feature, GROUP_VERSION, METADATA_VERSION, METADATA_VERSIONS, MetadataVersion,
 };
+use coreline_formats::{Error, failure};
 use std::fmt::Write as _;
 
 /// Kafka's features besides `metadata.version`, in the order in which its tools print them. For each level from 1 on,
@@ -21,7 +22,7 @@ const DEPENDENCY: (&str, i16, i16) = ("eligible.leader.replicas.version", 1, 23)
 
 /// Finds the `metadata.version` of a release, which may be a name such as `4.0-IV3`, or a release such as `4.0` or
 /// `4.0.1`. Releases are those of the supported levels.
-pub fn find(release: &str) -> Result<&'static MetadataVersion, String> {
+pub fn find(release: &str) -> Result<&'static MetadataVersion, Error> {
     let mut parts = release.split('.');
     let (major, minor) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
     let key = if parts.next().is_some() { format!("{major}.{minor}") } else { release.to_owned() };
@@ -32,7 +33,7 @@ pub fn find(release: &str) -> Result<&'static MetadataVersion, String> {
     let exact = METADATA_VERSIONS.iter().find(|version| version.name == key);
     exact.or_else(|| METADATA_VERSIONS.iter().rfind(released)).ok_or_else(|| {
         let names: Vec<&str> = METADATA_VERSIONS.iter().map(|version| version.name).collect();
-        format!("Unknown metadata.version '{release}'. Supported metadata.version are: {}", names.join(", "))
+        failure!("Unknown metadata.version '{release}'. Supported metadata.version are: {}", names.join(", "))
     })
 }
 
@@ -52,8 +53,8 @@ pub fn level_name(feature: &str, level: i16) -> String {
 }
 
 /// Parses `feature=level`.
-pub fn parse_level(text: &str) -> Result<(String, i16), String> {
-    let refuse = |what: String| format!("Can't parse feature=level string {text}: {what}");
+pub fn parse_level(text: &str) -> Result<(String, i16), Error> {
+    let refuse = |what: String| failure!("Can't parse feature=level string {text}: {what}");
     let (name, level) = text.split_once('=').ok_or_else(|| refuse("equals sign not found.".to_owned()))?;
     let level = level.trim();
     let parsed = level.parse().map_err(|_| refuse(format!("unable to parse {level} as a short.")))?;
@@ -67,7 +68,7 @@ pub fn or_newest(release: Option<&str>) -> String {
 }
 
 /// Lists the levels of all features for a release; by default, for the newest that this version stands for.
-pub fn mapping(release: Option<&str>) -> Result<String, String> {
+pub fn mapping(release: Option<&str>) -> Result<String, Error> {
     let release = or_newest(release);
     let metadata = find(&release)?.level;
     let mut out = format!("metadata.version={metadata} ({release})\n");
@@ -78,7 +79,7 @@ pub fn mapping(release: Option<&str>) -> Result<String, String> {
 }
 
 /// Says which other levels a feature level needs.
-pub fn dependencies(feature: &str) -> Result<String, String> {
+pub fn dependencies(feature: &str) -> Result<String, Error> {
     let (name, level) = parse_level(feature)?;
     let metadata = |level: i16| level_name(METADATA_VERSION, level);
     Ok(match needed_metadata_version(&name, level)? {
@@ -89,15 +90,15 @@ pub fn dependencies(feature: &str) -> Result<String, String> {
 }
 
 /// Returns the level of `metadata.version` that a feature level needs, if the lowest is not enough.
-pub fn needed_metadata_version(name: &str, level: i16) -> Result<Option<i16>, String> {
+pub fn needed_metadata_version(name: &str, level: i16) -> Result<Option<i16>, Error> {
     if name == METADATA_VERSION {
         let is_known = METADATA_VERSIONS.iter().any(|version| version.level == level);
-        return if is_known { Ok(None) } else { Err(format!("Unknown metadata.version {level}")) };
+        return if is_known { Ok(None) } else { Err(failure!("Unknown metadata.version {level}")) };
     }
     let known = TURNED_ON.iter().find(|(known, _)| *known == name);
-    let (_, from) = known.ok_or_else(|| format!("Unknown feature: {name}"))?;
+    let (_, from) = known.ok_or_else(|| failure!("Unknown feature: {name}"))?;
     if !usize::try_from(level).is_ok_and(|level| level <= from.len()) {
-        return Err(format!("No feature:{name} with feature level {level}"));
+        return Err(failure!("No feature:{name} with feature level {level}"));
     }
     let (dependent, lowest, needs) = DEPENDENCY;
     Ok((name == dependent && level >= lowest).then_some(needs))
@@ -118,7 +119,7 @@ mod tests {
         for unknown in ["", "4", "4.5", "3.2", "4.2-IV9", "new"] {
             let error = level(unknown).expect_err(unknown);
             let expected = format!("Unknown metadata.version '{unknown}'. Supported metadata.version are: 3.3-IV3, ");
-            assert!(error.starts_with(&expected) && error.ends_with(", 4.5-IV0"), "{error}");
+            assert!(error.message().starts_with(&expected) && error.message().ends_with(", 4.5-IV0"), "{error}");
         }
     }
 
@@ -148,7 +149,7 @@ mod tests {
             ("group.version", Err("Can't parse feature=level string group.version: equals sign not found.")),
             ("a=b", Err("Can't parse feature=level string a=b: unable to parse b as a short.")),
         ] {
-            assert_eq!(dependencies(feature), expected.map(str::to_owned).map_err(str::to_owned), "{feature}");
+            assert_eq!(dependencies(feature), expected.map(str::to_owned).map_err(Error::from), "{feature}");
         }
     }
 }

@@ -4,8 +4,9 @@
 
 use super::groups::share::SHARE;
 use super::groups::{Description, Groups};
-use super::{Admin, ClusterAccess, Trouble};
+use super::{Admin, ClusterAccess};
 use coreline_connection::{Client, retry};
+use coreline_formats::Error;
 use coreline_security::acl_binding::Operation;
 use std::time::{Duration, Instant};
 
@@ -32,7 +33,7 @@ fn hides_subscriptions(group: &Description) -> bool {
 }
 
 /// Returns a sentence for each group with members that subscribes to one of the topics, or may.
-fn subscribers(access: &ClusterAccess, topics: &[&str]) -> Result<Vec<String>, Trouble> {
+fn subscribers(access: &ClusterAccess, topics: &[&str]) -> Result<Vec<String>, Error> {
     let allowed = Admin::new(&mut Client::connect(&access.servers, &access.options)?).allowed_on_cluster()?;
     if !allowed.includes(Operation::Describe) {
         return Err("to list all of them, you need DESCRIBE on the cluster".into());

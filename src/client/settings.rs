@@ -4,6 +4,7 @@ use super::topic_changes::{Mode, check};
 use super::{Admin, check_code, str_bytes};
 use coreline_config::{Source, in_effect, resource_type};
 use coreline_connection::ClientResult;
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{
@@ -79,13 +80,13 @@ impl Admin<'_> {
     }
 
     /// Describes all settings of one resource, with their synonyms. The caller checks the error code.
-    pub fn describe_resource(&mut self, kind: Kind, name: &str) -> Result<DescribeConfigsResult, String> {
+    pub fn describe_resource(&mut self, kind: Kind, name: &str) -> Result<DescribeConfigsResult, Error> {
         let mut results = self.describe_configs(kind, &[name], Some(&[]), Extra::Synonyms)?;
         Ok(results.pop().ok_or("the DescribeConfigs response is empty")?)
     }
 
     /// Returns the settings of a resource, ordered by key.
-    pub fn settings(&mut self, kind: Kind, name: &str) -> Result<Vec<Setting>, String> {
+    pub fn settings(&mut self, kind: Kind, name: &str) -> Result<Vec<Setting>, Error> {
         let mut found = self.describe_resource(kind, name)?;
         check_code(found.error_code, found.error_message.as_ref())?;
         found.configs.sort_by(|a, b| a.name.cmp(&b.name));
@@ -93,7 +94,7 @@ impl Admin<'_> {
     }
 
     /// Returns the `cleanup.policy` of a topic.
-    pub fn cleanup_policy(&mut self, topic: &str) -> Result<String, String> {
+    pub fn cleanup_policy(&mut self, topic: &str) -> Result<String, Error> {
         let policy = self.settings(Kind::Topic, topic)?.into_iter().find(|one| one.name.as_str() == "cleanup.policy");
         Ok(policy.map(|policy| key_and_value(&policy).1).unwrap_or_default())
     }
@@ -104,7 +105,7 @@ impl Admin<'_> {
         names: &[&str],
         keys: Option<&[&str]>,
         mut take: impl FnMut(&str, &[Setting]),
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let extra = if keys.is_some() { Extra::Synonyms } else { Extra::Nothing };
         for some in names.chunks(TOPICS_MAX) {
             for found in self.describe_configs(Kind::Topic, some, keys, extra)? {
@@ -118,7 +119,7 @@ impl Admin<'_> {
     }
 
     /// Returns the names of all resources of a type that have settings.
-    pub fn configured(&mut self, kind: Kind) -> Result<BTreeSet<String>, String> {
+    pub fn configured(&mut self, kind: Kind) -> Result<BTreeSet<String>, Error> {
         let request = ListConfigResourcesRequest::default().with_resource_types(vec![kind.wire()]);
         Ok(self.client.call(&request)?.config_resources.iter().map(|r| r.resource_name.to_string()).collect())
     }

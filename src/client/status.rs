@@ -18,6 +18,7 @@ use coreline_config::Endpoint;
 use coreline_connection::{Client, ConnectOptions, Node};
 use coreline_formats::protocol::describe_health::{ProblemRow, SLOW_DISK, STUCK, WARNING};
 use coreline_formats::protocol::describe_node::DescribeNodeRequest;
+use coreline_formats::{Error, failure};
 use kafka_protocol::messages::{DescribeClusterResponse, DescribeQuorumRequest};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -32,7 +33,7 @@ const FENCED_TIMEOUT: Duration = Duration::from_secs(1);
 const FENCED_ASKED_MAX: usize = 5;
 
 /// Is called regularly with the progress of the work. An error ends it.
-pub type Tell<'a> = &'a mut dyn FnMut(fmt::Arguments<'_>) -> Result<(), String>;
+pub type Tell<'a> = &'a mut dyn FnMut(fmt::Arguments<'_>) -> Result<(), Error>;
 
 /// A directory of a broker for data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -101,7 +102,7 @@ pub struct LaggingGroup {
 pub struct Status {
     pub cluster_id: String,
     /// The controllers, or the reason why nobody answers for them; `None` from brokers that do not know their quorum.
-    pub controllers: Option<Result<Quorum, String>>,
+    pub controllers: Option<Result<Quorum, Error>>,
     pub brokers: Vec<Broker>,
     pub topics: usize,
     pub partitions: usize,
@@ -113,7 +114,7 @@ pub struct Status {
     /// The topics that have a partition with a single replica, although the cluster has several brokers. That may be intended.
     pub single_replica: Vec<String>,
     /// The number of all groups, and those that lag; the reason if they are unknown.
-    pub groups: Result<(usize, Vec<LaggingGroup>), String>,
+    pub groups: Result<(usize, Vec<LaggingGroup>), Error>,
     /// Where retention is about to overtake a group, or has done so lately; the worst first.
     pub overtaken: Vec<Lag>,
     /// The settings of the cluster in which brokers differ. A serious difference is also the problem of a broker.
@@ -171,7 +172,7 @@ impl Status {
         sees_nodes: bool,
         sees_group: impl Fn(&str) -> bool,
         tell: Tell<'_>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         let mut client = Client::connect(servers, options)?;
         let described = Admin::new(&mut client).describe_brokers()?;
         let knows_quorum = sees_nodes && client.version_of::<DescribeQuorumRequest>().is_ok();
@@ -211,7 +212,7 @@ impl Status {
         let removed = if is_any_missing { RemovedBrokers::ask(&mut client) } else { RemovedBrokers::default() };
         let is_active = |id: i32| described.brokers.iter().any(|broker| broker.broker_id.0 == id && !broker.is_fenced);
         let unavailable = ends.iter().filter_map(|(at, end)| {
-            let (error, topic) = (end.clone().err()?, topics.get(&at.0)?);
+            let (error, topic) = (end.as_ref().err()?.to_string(), topics.get(&at.0)?);
             let replicas = usize::try_from(at.1).ok().and_then(|index| topic.replicas.get(index));
             let (why, advice) = match replicas.and_then(|replicas| removed.explain(replicas)) {
                 Some(why) => (why, String::new()),
@@ -371,7 +372,7 @@ fn lagging_groups(
     (ends, measured): (&Ends, &GroupLags),
     is_seen: impl Fn(&str) -> bool,
     tell: Tell<'_>,
-) -> Result<(usize, Vec<LaggingGroup>), String> {
+) -> Result<(usize, Vec<LaggingGroup>), Error> {
     let mut groups = Groups::connect(servers, options)?;
     // Whoever watches the cluster must hear of the rest in time.
     groups.do_not_repeat();
@@ -396,7 +397,10 @@ fn lagging_groups(
     // Share groups have no committed offsets.
     for Listed { group, state, .. } in others.iter().filter(|group| group.kind != "Share") {
         let topics = lags.get(group).ok_or_else(|| {
-            format!("{}: failed to fetch the committed offsets from the coordinator", crate::in_words::printable(group))
+            failure!(
+                "{}: failed to fetch the committed offsets from the coordinator",
+                crate::in_words::printable(group)
+            )
         })?;
         let lag: i64 = topics.values().sum();
         if lag > 0 {
@@ -469,7 +473,7 @@ mod tests {
     fn the_status_does_not_wait_for_coordinators_that_load() {
         let found =
             lagging_groups(("old:9092", &old_kafka()), (&Ends::new(), &GroupLags::new()), |_| true, &mut |_| Ok(()));
-        assert_eq!(found, Err("COORDINATOR_LOAD_IN_PROGRESS".to_owned()));
+        assert_eq!(found, Err(Error::refused(14, "COORDINATOR_LOAD_IN_PROGRESS")));
     }
 
     #[test]

@@ -1,8 +1,9 @@
 //! Creates, renews, expires and describes delegation tokens (KIP-48).
 
 use super::acls::Explain;
-use super::{Admin, Trouble, str_bytes};
+use super::{Admin, str_bytes};
 use bytes::Bytes;
+use coreline_formats::Error;
 use coreline_security::Principal;
 use kafka_protocol::messages::create_delegation_token_request::CreatableRenewers;
 use kafka_protocol::messages::describe_delegation_token_request::DescribeDelegationTokenOwner;
@@ -31,7 +32,7 @@ impl Admin<'_> {
         renewers: Vec<Principal>,
         lifetime_ms: i64,
         explain: Explain,
-    ) -> Result<Token, Trouble> {
+    ) -> Result<Token, Error> {
         let renewer = |renewer: &Principal| {
             CreatableRenewers::default()
                 .with_principal_type(str_bytes(&renewer.kind))
@@ -55,7 +56,7 @@ impl Admin<'_> {
     }
 
     /// Renews a token for a period from now; -1 stands for the broker's default. Returns when it expires.
-    pub fn renew_token(&mut self, hmac: Bytes, period_ms: i64, explain: Explain) -> Result<i64, Trouble> {
+    pub fn renew_token(&mut self, hmac: Bytes, period_ms: i64, explain: Explain) -> Result<i64, Error> {
         let request = RenewDelegationTokenRequest::default().with_hmac(hmac).with_renew_period_ms(period_ms);
         let response = self.client.call(&request)?;
         check(response.error_code, explain)?;
@@ -63,7 +64,7 @@ impl Admin<'_> {
     }
 
     /// Lets a token expire after a period; -1 stands for now. Returns when it expires.
-    pub fn expire_token(&mut self, hmac: Bytes, period_ms: i64, explain: Explain) -> Result<i64, Trouble> {
+    pub fn expire_token(&mut self, hmac: Bytes, period_ms: i64, explain: Explain) -> Result<i64, Error> {
         let request = ExpireDelegationTokenRequest::default().with_hmac(hmac).with_expiry_time_period_ms(period_ms);
         let response = self.client.call(&request)?;
         check(response.error_code, explain)?;
@@ -71,7 +72,7 @@ impl Admin<'_> {
     }
 
     /// Returns the tokens of these owners.
-    pub fn describe_tokens(&mut self, owners: &[Principal], explain: Explain) -> Result<Vec<Token>, Trouble> {
+    pub fn describe_tokens(&mut self, owners: &[Principal], explain: Explain) -> Result<Vec<Token>, Error> {
         let owner = |owner: &Principal| {
             DescribeDelegationTokenOwner::default()
                 .with_principal_type(str_bytes(&owner.kind))
@@ -92,8 +93,8 @@ impl Admin<'_> {
     }
 }
 
-fn check(code: i16, explain: Explain) -> Result<(), Trouble> {
-    if code == 0 { Ok(()) } else { Err(Trouble::Refused(code, explain(code, None))) }
+fn check(code: i16, explain: Explain) -> Result<(), Error> {
+    if code == 0 { Ok(()) } else { Err(Error::refused(code, explain(code, None))) }
 }
 
 fn principal(kind: &str, name: &str) -> Principal {

@@ -3,8 +3,9 @@
 use super::admin::TIMEOUT_MS;
 use super::in_words::not_hosted;
 use super::leaders::Leaders;
-use super::{Admin, Trouble, error_reason, str_bytes, topic_name};
+use super::{Admin, error_reason, str_bytes, topic_name};
 use coreline_connection::ClientResult;
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
@@ -41,8 +42,8 @@ pub fn refusal(name: &str, code: i16, message: Option<&StrBytes>) -> String {
 }
 
 /// Returns the error of a part of a response, see [`refusal`].
-pub fn check(name: &str, code: i16, message: Option<&StrBytes>) -> Result<(), Trouble> {
-    if code == 0 { Ok(()) } else { Err(Trouble::Refused(code, refusal(name, code, message))) }
+pub fn check(name: &str, code: i16, message: Option<&StrBytes>) -> Result<(), Error> {
+    if code == 0 { Ok(()) } else { Err(Error::refused(code, refusal(name, code, message))) }
 }
 
 /// A topic to create. -1 stands for the default number of partitions or replicas.
@@ -100,7 +101,7 @@ impl Admin<'_> {
         (partitions, replicas): (i32, i16),
         settings: impl Iterator<Item = (&'a str, &'a str)>,
         mode: Mode,
-    ) -> Result<Vec<CreatableTopicResult>, String> {
+    ) -> Result<Vec<CreatableTopicResult>, Error> {
         let settings: Vec<_> = settings.collect();
         let topics = names.iter().map(|name| NewTopic {
             name,
@@ -134,13 +135,13 @@ impl Admin<'_> {
     }
 
     /// Raises the number of partitions of a topic to `count`.
-    pub fn add_partitions(&mut self, name: &str, count: i32, mode: Mode) -> Result<(), Trouble> {
+    pub fn add_partitions(&mut self, name: &str, count: i32, mode: Mode) -> Result<(), Error> {
         let results = self.create_partitions(&[NewPartitions { topic: name, count, assignments: None }], mode)?;
         results.iter().try_for_each(|result| check(name, result.error_code, result.error_message.as_ref()))
     }
 
     /// Deletes topics. Returns the result of each.
-    pub fn delete_topics(&mut self, names: &[String]) -> Result<Vec<DeletableTopicResult>, String> {
+    pub fn delete_topics(&mut self, names: &[String]) -> Result<Vec<DeletableTopicResult>, Error> {
         let request = DeleteTopicsRequest::default().with_timeout_ms(TIMEOUT_MS);
         let request = if self.client.version_of::<DeleteTopicsRequest>()? >= 6 {
             let topic = |name: &String| DeleteTopicState::default().with_name(Some(topic_name(name)));
@@ -173,11 +174,11 @@ pub fn delete_records(
     name: &str,
     before: i64,
     partitions: &[i32],
-) -> Result<BTreeMap<i32, i64>, Trouble> {
+) -> Result<BTreeMap<i32, i64>, Error> {
     let all: Vec<i32> = match leaders.refresh(Some(&[name]))?.topics.get(name) {
         _ if !partitions.is_empty() => partitions.to_vec(),
         Some(topic) if topic.error_code == 0 => (0..).zip(&topic.leaders).map(|(index, _)| index).collect(),
-        Some(topic) => return Err(Trouble::Refused(topic.error_code, refusal(name, topic.error_code, None))),
+        Some(topic) => return Err(Error::refused(topic.error_code, refusal(name, topic.error_code, None))),
         None => return Err(refusal(name, ErrorCode::UnknownTopicOrPartition.code(), None).into()),
     };
     let mut by_leader: BTreeMap<i32, Vec<(i32, i64)>> = BTreeMap::new();
@@ -201,8 +202,8 @@ pub fn delete_records(
     }
     match failure {
         None => Ok(starts),
-        Some(trouble) if starts.is_empty() => Err(trouble),
-        Some(trouble) => Err(trouble.about(format_args!(
+        Some(error) if starts.is_empty() => Err(error),
+        Some(error) => Err(error.about(format_args!(
             "records were deleted in at least {} of {count} partitions, but one has failed",
             starts.len()
         ))),

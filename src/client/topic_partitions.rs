@@ -3,6 +3,7 @@
 use super::leaders::Leaders;
 use super::topic_name;
 use coreline_connection::Client;
+use coreline_formats::Error;
 use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use kafka_protocol::messages::describe_topic_partitions_response::{
     DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
@@ -19,7 +20,7 @@ pub fn describe_topics(
     client: &mut Client,
     names: &[String],
     limit: i32,
-) -> Result<Vec<DescribeTopicPartitionsResponseTopic>, String> {
+) -> Result<Vec<DescribeTopicPartitionsResponseTopic>, Error> {
     if client.version_of::<DescribeTopicPartitionsRequest>().is_err() {
         return by_metadata(client, names);
     }
@@ -49,7 +50,7 @@ pub fn describe_topics(
 }
 
 /// Returns the topics whose names begin with a prefix, without a listing of all topics. It is meant for a few small ones.
-pub fn names_with_prefix(leaders: &mut Leaders, prefix: &str) -> Result<Vec<String>, String> {
+pub fn names_with_prefix(leaders: &mut Leaders, prefix: &str) -> Result<Vec<String>, Error> {
     let (mut names, mut cursor) = (Vec::new(), Some(Cursor::default().with_topic_name(topic_name(prefix))));
     while cursor.as_ref().is_some_and(|cursor| cursor.topic_name.starts_with(prefix)) {
         let request = DescribeTopicPartitionsRequest::default().with_response_partition_limit(8).with_cursor(cursor);
@@ -65,7 +66,7 @@ pub fn names_with_prefix(leaders: &mut Leaders, prefix: &str) -> Result<Vec<Stri
 }
 
 /// Describes topics as brokers of Kafka before 3.8 do, which have no eligible leader replicas.
-fn by_metadata(client: &mut Client, names: &[String]) -> Result<Vec<DescribeTopicPartitionsResponseTopic>, String> {
+fn by_metadata(client: &mut Client, names: &[String]) -> Result<Vec<DescribeTopicPartitionsResponseTopic>, Error> {
     let wanted = names.iter().map(|name| MetadataRequestTopic::default().with_name(Some(topic_name(name)))).collect();
     let request = MetadataRequest::default().with_topics(Some(wanted)).with_allow_auto_topic_creation(false);
     let partition = |p: MetadataResponsePartition| {

@@ -6,7 +6,8 @@ use super::in_words::{bytes, counted};
 use super::lateness::{self, Lag, ask, of_all_groups};
 use super::leaders::Leaders;
 use super::topic_volumes::{Volume, measure};
-use super::{ClusterAccess, Trouble, now_ms};
+use super::{ClusterAccess, now_ms};
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::usage::{CLIENTS, CLIENTS_MAX, ITEMS_MAX, TOPICS, TopicUse, UsageRequest};
 pub use coreline_formats::protocol::usage::{TopicClient, UseTimes};
@@ -34,21 +35,19 @@ pub struct Uses {
 }
 
 /// Returns the brokers that serve clients.
-pub fn active_brokers(access: &ClusterAccess) -> Result<Vec<NodeClient>, String> {
+pub fn active_brokers(access: &ClusterAccess) -> Result<Vec<NodeClient>, Error> {
     Ok(each_node::brokers(access, &[])?.into_iter().filter(|broker| !broker.is_fenced).collect())
 }
 
 /// Asks one broker. `Ok((_, false))` is without clients.
-fn ask_broker(node: &mut NodeClient, names: &[String], with_clients: bool) -> Result<(Vec<TopicUse>, bool), String> {
+fn ask_broker(node: &mut NodeClient, names: &[String], with_clients: bool) -> Result<(Vec<TopicUse>, bool), Error> {
     let (operation, count) = if with_clients { (CLIENTS, CLIENTS_MAX) } else { (TOPICS, ITEMS_MAX) };
     let mut found = Vec::new();
     for names in names.chunks(count) {
         match ask(node, &UsageRequest { operation, topics: names.to_vec(), ..UsageRequest::default() }) {
             Ok(response) => found.extend(response.topics),
-            Err(Trouble::Refused(code, _)) if with_clients && code == ErrorCode::ClusterAuthorizationFailed.code() => {
-                break;
-            }
-            Err(why) => return Err(why.into()),
+            Err(why) if with_clients && why.has_code(ErrorCode::ClusterAuthorizationFailed) => break,
+            Err(why) => return Err(why),
         }
     }
     if with_clients && found.is_empty() { ask_broker(node, names, false) } else { Ok((found, with_clients)) }
@@ -56,7 +55,7 @@ fn ask_broker(node: &mut NodeClient, names: &[String], with_clients: bool) -> Re
 
 impl Uses {
     /// Asks all brokers when topics were last used.
-    pub fn times(access: &ClusterAccess, names: &[String]) -> Result<Self, String> {
+    pub fn times(access: &ClusterAccess, names: &[String]) -> Result<Self, Error> {
         Ok(Self::ask(&mut active_brokers(access)?, names, false))
     }
 
@@ -68,7 +67,8 @@ impl Uses {
         let mut have_told = responses.iter().map(Result::is_ok);
         brokers.retain(|_| have_told.next() == Some(true));
         for response in responses {
-            let (topics, has_clients) = response.map_err(|why| uses.failures.insert(why)).unwrap_or_default();
+            let (topics, has_clients) =
+                response.map_err(|why| uses.failures.insert(why.into_message())).unwrap_or_default();
             for TopicUse { name, times, clients } in topics {
                 let Some(known) = uses.topics.get_mut(&name) else { continue };
                 known.times = Some(known.times.unwrap_or_default().merged(times));
@@ -81,7 +81,7 @@ impl Uses {
     }
 
     /// Asks for everything. Without `may_see_nodes`, the user is known to lack Describe on the cluster, which clients and sizes need.
-    pub fn gather(access: &ClusterAccess, names: &[String], may_see_nodes: bool) -> Result<Self, String> {
+    pub fn gather(access: &ClusterAccess, names: &[String], may_see_nodes: bool) -> Result<Self, Error> {
         let mut brokers = active_brokers(access)?;
         let mut uses = Self::ask(&mut brokers, names, may_see_nodes);
         let (is_told, sees_nodes) = uses.topics.values().fold((false, false), |(is_told, sees_nodes), each| {

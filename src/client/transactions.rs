@@ -2,9 +2,10 @@
 
 use super::coordinators::{CoordinatorClients, Silent};
 use super::groups::TopicPartition;
-use super::{Trouble, check_code, grouped, str_bytes, topic_name};
+use super::{check_code, error_name, grouped, str_bytes, topic_name};
 use coreline_connection::{Cluster, ConnectOptions, CoordinatorKind, retry};
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::{Error, failure};
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::describe_producers_response::ProducerState;
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
@@ -96,6 +97,11 @@ pub(crate) fn without_coordinator(open: Vec<Open>, known: &BTreeMap<i64, Descrip
     open.into_iter().filter(|one| !ends(one)).collect()
 }
 
+/// Returns a refusal whose message is Kafka's name of the code.
+fn refused_by_name(code: i16) -> Error {
+    Error::refused(code, error_name(code))
+}
+
 fn describe_request<'a>(ids: impl IntoIterator<Item = &'a str>) -> DescribeTransactionsRequest {
     let ids = ids.into_iter().map(|id| TransactionalId(str_bytes(id)));
     DescribeTransactionsRequest::default().with_transactional_ids(ids.collect())
@@ -128,7 +134,7 @@ fn producer(state: &ProducerState) -> Producer {
 
 /// Returns the leader and the replicas of each partition. Internal topics count: transactions also write the offsets of
 /// groups.
-fn replicas(cluster: Cluster) -> Result<BTreeMap<TopicPartition, (i32, Vec<i32>)>, Trouble> {
+fn replicas(cluster: Cluster) -> Result<BTreeMap<TopicPartition, (i32, Vec<i32>)>, Error> {
     let mut found = BTreeMap::new();
     for (name, t) in cluster.topics {
         check_code(t.error_code, None)?;
@@ -155,23 +161,23 @@ pub struct Transactions {
 
 impl Transactions {
     /// Connects to the cluster: see [`CoordinatorClients::connect`].
-    pub fn connect(servers: &str, options: impl Into<ConnectOptions>) -> Result<Self, String> {
+    pub fn connect(servers: &str, options: impl Into<ConnectOptions>) -> Result<Self, Error> {
         let options = options.into();
         let timeout = options.response_timeout;
         Ok(Self { cluster: CoordinatorClients::connect(servers, CoordinatorKind::Transaction, options)?, timeout })
     }
 
     /// Lists the transactional ids of all coordinators, in alphabetical order.
-    pub fn list(&mut self, filter: &Filter) -> Result<Vec<Listed>, Trouble> {
+    pub fn list(&mut self, filter: &Filter) -> Result<Vec<Listed>, Error> {
         self.list_of_brokers(filter, None)
     }
 
     /// Lists the transactional ids of the brokers that answer soon, and notes the others in `silent`.
-    pub fn list_answering(&mut self, silent: &mut Silent) -> Result<Vec<Listed>, Trouble> {
+    pub fn list_answering(&mut self, silent: &mut Silent) -> Result<Vec<Listed>, Error> {
         self.list_of_brokers(&Filter::default(), Some(silent))
     }
 
-    fn list_of_brokers(&mut self, filter: &Filter, silent: Option<&mut Silent>) -> Result<Vec<Listed>, Trouble> {
+    fn list_of_brokers(&mut self, filter: &Filter, silent: Option<&mut Silent>) -> Result<Vec<Listed>, Error> {
         let mut request = ListTransactionsRequest::default()
             .with_state_filters(filter.states.iter().map(|s| str_bytes(s)).collect())
             .with_producer_id_filters(filter.producer_ids.iter().map(|id| (*id).into()).collect());
@@ -184,7 +190,7 @@ impl Transactions {
         let mut found = BTreeMap::new();
         for (coordinator, _, response) in self.cluster.call_all(&request, |a| a.error_code, silent)? {
             if let Some(unknown) = response.unknown_state_filters.first() {
-                return Err(format!("unknown transaction state {unknown}").into());
+                return Err(failure!("unknown transaction state {unknown}"));
             }
             for state in &response.transaction_states {
                 let listed = Listed {
@@ -201,7 +207,7 @@ impl Transactions {
     }
 
     /// Describes a transactional id; `None` if its coordinator does not know it.
-    pub fn describe(&mut self, id: &str) -> Result<Option<Description>, Trouble> {
+    pub fn describe(&mut self, id: &str) -> Result<Option<Description>, Error> {
         let (_, coordinator) = self.cluster.coordinator(id)?;
         let request = describe_request([id]);
         let code = |r: &DescribeTransactionsResponse| r.transaction_states.first().map_or(0, |t| t.error_code);
@@ -211,15 +217,15 @@ impl Transactions {
         match found.error_code {
             0 => Ok(Some(description(coordinator, found))),
             code if code == ErrorCode::TransactionalIdNotFound.code() => Ok(None),
-            code => Err(Trouble::named(code)),
+            code => Err(refused_by_name(code)),
         }
     }
 
     /// Describes listed transactional ids, with one request for many of them. Those that are gone are missing.
-    pub fn describe_listed(&mut self, listed: &[Listed]) -> Result<BTreeMap<String, Description>, Trouble> {
+    pub fn describe_listed(&mut self, listed: &[Listed]) -> Result<BTreeMap<String, Description>, Error> {
         let (brokers, mut found) = (self.cluster.brokers()?, BTreeMap::new());
         for (coordinator, ids) in grouped(listed.iter().map(|one| (one.coordinator, one.id.as_str()))) {
-            let address = brokers.get(&coordinator).ok_or_else(|| format!("there is no broker {coordinator}"))?;
+            let address = brokers.get(&coordinator).ok_or_else(|| failure!("there is no broker {coordinator}"))?;
             for some in ids.chunks(NAMED_MAX) {
                 let response =
                     self.cluster.connections.client_at(address)?.call(&describe_request(some.iter().copied()))?;
@@ -238,12 +244,12 @@ impl Transactions {
     }
 
     /// Aborts the open transaction of a transactional id in all partitions, and fences its producer.
-    pub fn abort_and_fence(&mut self, id: &str) -> Result<(), Trouble> {
+    pub fn abort_and_fence(&mut self, id: &str) -> Result<(), Error> {
         self.init_producer(id, self.timeout).map(drop)
     }
 
     /// Does the same, and returns the id and the epoch of the next producer, whose transactions may take `longest`.
-    pub fn init_producer(&mut self, id: &str, longest: Duration) -> Result<(i64, i16), Trouble> {
+    pub fn init_producer(&mut self, id: &str, longest: Duration) -> Result<(i64, i16), Error> {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(TransactionalId(str_bytes(id))))
             .with_transaction_timeout_ms(i32::try_from(longest.as_millis()).unwrap_or(i32::MAX))
@@ -259,12 +265,12 @@ impl Transactions {
     }
 
     /// Returns the leader and the replicas of each partition of some topics; of all if `topics` is `None`.
-    fn replicas(&mut self, topics: Option<&[&str]>) -> Result<BTreeMap<TopicPartition, (i32, Vec<i32>)>, Trouble> {
+    fn replicas(&mut self, topics: Option<&[&str]>) -> Result<BTreeMap<TopicPartition, (i32, Vec<i32>)>, Error> {
         replicas(self.cluster.metadata(topics)?)
     }
 
     /// Returns the partitions of a topic that have a replica on `broker`. `None` means all topics, or any broker.
-    pub fn partitions(&mut self, topic: Option<&str>, broker: Option<i32>) -> Result<Vec<TopicPartition>, Trouble> {
+    pub fn partitions(&mut self, topic: Option<&str>, broker: Option<i32>) -> Result<Vec<TopicPartition>, Error> {
         let mut found = self.replicas(topic.as_ref().map(std::slice::from_ref))?;
         found.retain(|_, (_, replicas)| broker.is_none_or(|b| replicas.contains(&b)));
         Ok(found.into_keys().collect())
@@ -272,19 +278,19 @@ impl Transactions {
 
     /// Returns the partitions of a topic that have a leader, and the number of the others, whose producers nobody knows
     /// now. `None` means all topics.
-    pub fn partitions_with_leader(&mut self, topic: Option<&str>) -> Result<(Vec<TopicPartition>, usize), Trouble> {
+    pub fn partitions_with_leader(&mut self, topic: Option<&str>) -> Result<(Vec<TopicPartition>, usize), Error> {
         Ok(with_leader(self.replicas(topic.as_ref().map(std::slice::from_ref))?))
     }
 
     /// Returns the address of a partition's leader.
-    fn leader_address(&mut self, partition: &TopicPartition) -> Result<String, Trouble> {
-        let unknown = || Trouble::named(ErrorCode::UnknownTopicOrPartition.code());
+    fn leader_address(&mut self, partition: &TopicPartition) -> Result<String, Error> {
+        let unknown = || refused_by_name(ErrorCode::UnknownTopicOrPartition.code());
         let (node, _) = self.replicas(Some(&[&partition.0]))?.remove(partition).ok_or_else(unknown)?;
-        self.cluster.brokers()?.remove(&node).ok_or_else(|| format!("there is no broker {node}").into())
+        self.cluster.brokers()?.remove(&node).ok_or_else(|| failure!("there is no broker {node}"))
     }
 
     /// Returns the producers of a partition, as the replica on `broker` knows them, or the leader if `broker` is `None`.
-    pub fn producers(&mut self, partition: &TopicPartition, broker: Option<i32>) -> Result<Vec<Producer>, Trouble> {
+    pub fn producers(&mut self, partition: &TopicPartition, broker: Option<i32>) -> Result<Vec<Producer>, Error> {
         let found = self.producers_of_all(std::slice::from_ref(partition), broker)?.into_iter().next();
         found
             .map(|(_, producers)| producers)
@@ -296,7 +302,7 @@ impl Transactions {
         &mut self,
         partitions: &[TopicPartition],
         broker: Option<i32>,
-    ) -> Result<Vec<(TopicPartition, Vec<Producer>)>, Trouble> {
+    ) -> Result<Vec<(TopicPartition, Vec<Producer>)>, Error> {
         let mut by_node: BTreeMap<i32, Vec<&TopicPartition>> = BTreeMap::new();
         match broker {
             Some(broker) => drop(by_node.insert(broker, partitions.iter().collect())),
@@ -304,7 +310,7 @@ impl Transactions {
                 let topics: BTreeSet<&str> = partitions.iter().map(|(topic, _)| topic.as_str()).collect();
                 let leaders = self.replicas(Some(&topics.into_iter().collect::<Vec<_>>()))?;
                 for partition in partitions {
-                    let unknown = || Trouble::named(ErrorCode::UnknownTopicOrPartition.code());
+                    let unknown = || refused_by_name(ErrorCode::UnknownTopicOrPartition.code());
                     let (leader, _) = leaders.get(partition).ok_or_else(unknown)?;
                     by_node.entry(*leader).or_default().push(partition);
                 }
@@ -312,7 +318,7 @@ impl Transactions {
         }
         let (brokers, mut found) = (self.cluster.brokers()?, Vec::new());
         for (node, partitions) in by_node {
-            let address = brokers.get(&node).ok_or_else(|| format!("there is no broker {node}"))?;
+            let address = brokers.get(&node).ok_or_else(|| failure!("there is no broker {node}"))?;
             for some in partitions.chunks(NAMED_MAX) {
                 found.extend(self.ask_for_producers(address, some)?);
             }
@@ -324,7 +330,7 @@ impl Transactions {
         &mut self,
         address: &str,
         partitions: &[&TopicPartition],
-    ) -> Result<Vec<(TopicPartition, Vec<Producer>)>, Trouble> {
+    ) -> Result<Vec<(TopicPartition, Vec<Producer>)>, Error> {
         let topics = grouped(partitions.iter().map(|(topic, index)| (topic.as_str(), *index)));
         let topics = topics.into_iter().map(|(topic, indexes)| {
             TopicRequest::default().with_name(topic_name(topic)).with_partition_indexes(indexes)
@@ -343,7 +349,7 @@ impl Transactions {
     }
 
     /// Finds the open transaction of a partition that begins at `offset`.
-    pub fn open_at(&mut self, partition: &TopicPartition, offset: i64) -> Result<Option<Abort>, Trouble> {
+    pub fn open_at(&mut self, partition: &TopicPartition, offset: i64) -> Result<Option<Abort>, Error> {
         let found = self.producers(partition, None)?.into_iter().find(|p| p.open_since == Some(offset));
         Ok(found.map(|p| Abort {
             partition: partition.clone(),
@@ -354,7 +360,7 @@ impl Transactions {
     }
 
     /// Writes the control batch that aborts a transaction in its partition.
-    pub fn abort(&mut self, abort: &Abort) -> Result<(), Trouble> {
+    pub fn abort(&mut self, abort: &Abort) -> Result<(), Error> {
         let address = self.leader_address(&abort.partition)?;
         let (topic, index) = &abort.partition;
         let topic = WritableTxnMarkerTopic::default().with_name(topic_name(topic)).with_partition_indexes(vec![*index]);
@@ -369,7 +375,7 @@ impl Transactions {
         let code = response.markers.iter().flat_map(|m| &m.topics).flat_map(|t| &t.partitions).map(|p| p.error_code);
         match code.max() {
             Some(0) => Ok(()),
-            Some(code) => Err(Trouble::named(code)),
+            Some(code) => Err(refused_by_name(code)),
             None => Err("the WriteTxnMarkers response does not have the partition".into()),
         }
     }
@@ -380,7 +386,7 @@ impl Transactions {
         partitions: Vec<TopicPartition>,
         broker: Option<i32>,
         (now_ms, age_ms): (i64, i64),
-    ) -> Result<Vec<Open>, Trouble> {
+    ) -> Result<Vec<Open>, Error> {
         let mut open = Vec::new();
         for (partition, producers) in self.producers_of_all(&partitions, broker)? {
             let producers = producers.into_iter();

@@ -6,25 +6,26 @@ use super::settings::{Extra, Kind};
 use super::{Admin, ClusterAccess, call_coreline, error_reason};
 use coreline_config::deletion::TRASH_MS;
 use coreline_connection::Client;
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
 use coreline_formats::protocol::manage_trash::{CHECK_ROOM, LIST, ManageTrashRequest, TrashedTopic};
 
-pub fn send(client: &mut Client, request: &ManageTrashRequest) -> Result<Vec<TrashedTopic>, String> {
+pub fn send(client: &mut Client, request: &ManageTrashRequest) -> Result<Vec<TrashedTopic>, Error> {
     let response = call_coreline(client, request)?;
     match response.error_code {
         0 => Ok(response.topics),
-        code => Err(printable(&error_reason(code, response.error_message.as_deref()))),
+        code => Err(printable(&error_reason(code, response.error_message.as_deref())).into()),
     }
 }
 
-pub fn contents(client: &mut Client) -> Result<Vec<TrashedTopic>, String> {
+pub fn contents(client: &mut Client) -> Result<Vec<TrashedTopic>, Error> {
     send(client, &ManageTrashRequest { action: LIST, ..ManageTrashRequest::default() })
 }
 
 /// Says why one of these topics might not stay in the trash if it were deleted now. A fenced broker purges nothing.
-pub fn lack_of_room(access: &ClusterAccess, names: &[String]) -> Result<Option<String>, String> {
+pub fn lack_of_room(access: &ClusterAccess, names: &[String]) -> Result<Option<String>, Error> {
     let request = ManageTrashRequest { action: CHECK_ROOM, names: names.to_vec(), ..ManageTrashRequest::default() };
     let mut nodes = brokers(access, &[])?;
     nodes.retain(|node| !node.is_fenced);
@@ -35,7 +36,7 @@ pub fn lack_of_room(access: &ClusterAccess, names: &[String]) -> Result<Option<S
             Ok(room) if room.error_code == 0 => continue,
             Ok(room) if room.error_code == ErrorCode::PolicyViolation.code() => return Ok(room.error_message),
             Ok(room) => error_reason(room.error_code, room.error_message.as_deref()),
-            Err(why) => why,
+            Err(why) => why.into_message(),
         };
         doubt = Some(format!("broker {} has not told whether its disks have room for the trash: {why}", node.id));
     }
@@ -43,7 +44,7 @@ pub fn lack_of_room(access: &ClusterAccess, names: &[String]) -> Result<Option<S
 }
 
 /// Returns true if one of these topics has a trash time. `if_hidden` counts for one whose settings the user may not describe.
-fn may_go_to_trash(access: &ClusterAccess, names: &[String], if_hidden: bool) -> Result<bool, String> {
+fn may_go_to_trash(access: &ClusterAccess, names: &[String], if_hidden: bool) -> Result<bool, Error> {
     let mut client = Client::connect(&access.servers, &access.options)?;
     let topics = Admin::new(&mut client).describe_configs(Kind::Topic, names, Some(&[TRASH_MS]), Extra::Nothing)?;
     Ok(topics.iter().any(|topic| {

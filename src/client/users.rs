@@ -1,6 +1,7 @@
 //! The users who authenticate by SCRAM. Passwords are salted and hashed here: they are never sent.
 
-use super::{Admin, Trouble, check_code, str_bytes};
+use super::{Admin, check_code, refused_with_reason, str_bytes};
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use coreline_security::Secret;
 use coreline_security::protocol::ScramHash;
@@ -32,12 +33,12 @@ pub fn chosen(named: &[ScramHash], known: &Credentials) -> Vec<ScramHash> {
 }
 
 /// Fills bytes from the system's random number generator.
-pub fn fill_randomly(bytes: &mut [u8]) -> Result<(), String> {
-    SystemRandom::new().fill(bytes).map_err(|_| "the system's random number generator failed".to_owned())
+pub fn fill_randomly(bytes: &mut [u8]) -> Result<(), Error> {
+    SystemRandom::new().fill(bytes).map_err(|_| "the system's random number generator failed".into())
 }
 
 /// Returns random bytes that make equal passwords look different.
-pub fn random_salt() -> Result<Vec<u8>, String> {
+pub fn random_salt() -> Result<Vec<u8>, Error> {
     let mut salt = vec![0; 24];
     fill_randomly(&mut salt)?;
     Ok(salt)
@@ -45,7 +46,7 @@ pub fn random_salt() -> Result<Vec<u8>, String> {
 
 impl Admin<'_> {
     /// Returns the credentials of those of these users that exist; of all users if none is named.
-    pub fn credentials_of(&mut self, names: &[String]) -> Result<Vec<DescribedUser>, Trouble> {
+    pub fn credentials_of(&mut self, names: &[String]) -> Result<Vec<DescribedUser>, Error> {
         let users = names.iter().map(|name| UserName::default().with_name(str_bytes(name))).collect();
         let request = DescribeUserScramCredentialsRequest::default().with_users((!names.is_empty()).then_some(users));
         let response = self.client.call(&request)?;
@@ -66,7 +67,7 @@ impl Admin<'_> {
         user: &str,
         set: &[(ScramHash, NonZeroU32, Secret)],
         delete: &[ScramHash],
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), Error> {
         let mut upsertions = Vec::with_capacity(set.len());
         for (hash, iterations, password) in set {
             let salt = random_salt()?;
@@ -88,21 +89,21 @@ impl Admin<'_> {
     }
 
     /// Returns these users, or all if none is named. Fails if the credentials of one cannot be described.
-    pub fn users(&mut self, names: &[String]) -> Result<Vec<(String, Credentials)>, Trouble> {
+    pub fn users(&mut self, names: &[String]) -> Result<Vec<(String, Credentials)>, Error> {
         let checked = |(name, found): DescribedUser| match found {
             Ok(credentials) => Ok((name, credentials)),
-            Err((code, message)) => Err(Trouble::with_reason(code, message.as_deref())),
+            Err((code, message)) => Err(refused_with_reason(code, message.as_deref())),
         };
         self.credentials_of(names)?.into_iter().map(checked).collect()
     }
 
     /// Returns the credentials of a user; `None` if there is no such user.
-    pub fn credentials(&mut self, name: &String) -> Result<Option<Credentials>, Trouble> {
+    pub fn credentials(&mut self, name: &String) -> Result<Option<Credentials>, Error> {
         Ok(self.users(std::slice::from_ref(name))?.pop().map(|(_, credentials)| credentials))
     }
 
     /// Deletes the credentials of a user for these mechanisms.
-    pub fn delete_credentials(&mut self, name: &str, mechanisms: &[ScramHash]) -> Result<(), Trouble> {
+    pub fn delete_credentials(&mut self, name: &str, mechanisms: &[ScramHash]) -> Result<(), Error> {
         mechanisms.iter().try_for_each(|hash| self.change_credentials(name, &[], &[*hash]))
     }
 
@@ -113,7 +114,7 @@ impl Admin<'_> {
         known: &Credentials,
         (mechanisms, iterations): (&[ScramHash], Option<NonZeroU32>),
         password: &Secret,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), Error> {
         for hash in mechanisms {
             let before =
                 known.iter().find(|(known, _)| *known == Some(*hash)).map(|(_, iterations)| iterations.unsigned_abs());

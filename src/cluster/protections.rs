@@ -14,6 +14,7 @@ use coreline_config::tiering::{URL, is_enabled};
 use coreline_config::{AUTHORIZER_KEY, BrokerConfig, DynamicValues, Source, backup};
 use coreline_formats::ids::BrokerId;
 use coreline_formats::log::checked_lines::comment_for;
+use coreline_formats::{Error, failure};
 use coreline_security::keyring::{KEY, KeyId, KeyIds, OLD_KEYS};
 use std::collections::BTreeMap;
 
@@ -121,9 +122,9 @@ pub fn topic_settings(image: &ClusterImage) -> impl Iterator<Item = TopicSetting
 ///
 /// # Errors
 /// A topic is tiered.
-pub fn check_without_store<'a>(mut topics: impl Iterator<Item = TopicSettings<'a>>) -> Result<(), String> {
+pub fn check_without_store<'a>(mut topics: impl Iterator<Item = TopicSettings<'a>>) -> Result<(), Error> {
     let tiered = topics.find(|(_, own)| is_enabled(own));
-    tiered.map_or(Ok(()), |(name, _)| Err(format!("topic {name} is tiered: set {URL} as on the other brokers")))
+    tiered.map_or(Ok(()), |(name, _)| Err(failure!("topic {name} is tiered: set {URL} as on the other brokers")))
 }
 
 /// Compares the settings of a broker with the [note](retention_note) of those that it has applied before. Earlier releases
@@ -131,7 +132,7 @@ pub fn check_without_store<'a>(mut topics: impl Iterator<Item = TopicSettings<'a
 ///
 /// # Errors
 /// A protected topic would lose records sooner, or a corrupt note cannot tell.
-pub fn check_retention(image: &ClusterImage, config: &BrokerConfig, note: Option<&[u8]>) -> Result<(), String> {
+pub fn check_retention(image: &ClusterImage, config: &BrokerConfig, note: Option<&[u8]>) -> Result<(), Error> {
     check_retention_of(topic_settings(image), dynamic_values(image, BrokerId(config.node_id)), config, note)
 }
 
@@ -144,7 +145,7 @@ pub fn check_retention_of<'a>(
     dynamic: DynamicValues<'_>,
     config: &BrokerConfig,
     note: Option<&[u8]>,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let Some(note) = note else { return Ok(()) };
     let now = defaults_of_file(config);
     if note == encode(&now).as_bytes() {
@@ -153,7 +154,7 @@ pub fn check_retention_of<'a>(
     let before = decode(note);
     for (name, own) in topics.filter(|(_, own)| is_protected(own)) {
         let Some(before) = &before else {
-            return Err(format!(
+            return Err(failure!(
                 "{} is corrupt, so this node cannot tell whether its settings delete records of the protected topic {name} \
                  sooner than before. If they do not, delete that file",
                 config.data_dir.join(RETENTION_FILE).display()
@@ -167,7 +168,7 @@ pub fn check_retention_of<'a>(
         if old.tightened(&new).is_some() {
             let changed = before.iter().filter(|(key, value)| now.get(*key) != Some(*value));
             let former: Vec<String> = changed.map(|(key, value)| format!("{key}={value}")).collect();
-            return Err(format!(
+            return Err(failure!(
                 "this node's file would delete records sooner than with {}. Give the topic its own value first; if this \
                  node must run for that, start it with the former. {}",
                 former.join(", "),

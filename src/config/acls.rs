@@ -94,9 +94,10 @@ pub(super) fn unused_acl_keys(set: &BTreeMap<String, String>) -> Vec<Unused> {
 mod tests {
     use super::*;
     use crate::tests::map;
+    use coreline_formats::{Error, failure};
 
-    fn read(settings: &[(&str, &str)]) -> Result<Option<AuthorizerRules>, String> {
-        authorizer(&map(settings)).map_err(|error| error.to_string())
+    fn read(settings: &[(&str, &str)]) -> Result<Option<AuthorizerRules>, Error> {
+        authorizer(&map(settings)).map_err(|error| failure!("{error}"))
     }
 
     #[test]
@@ -133,7 +134,7 @@ mod tests {
         ];
         for (settings, expected) in table {
             let error = read(settings).expect_err("it must be refused");
-            assert!(error.contains(expected), "{error}");
+            assert!(error.message().contains(expected), "{error}");
         }
     }
 }

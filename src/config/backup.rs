@@ -2,6 +2,7 @@
 
 use super::tiering::{OBJECT_BYTES, UPLOADS_MAX, URL};
 use super::{BrokerConfig, DynamicValues, keys};
+use coreline_formats::{Error, failure};
 use std::time::Duration;
 
 /// The interval between backups.
@@ -32,9 +33,9 @@ impl BrokerConfig {
     ///
     /// # Errors
     /// What to change.
-    pub fn check_backups(&self) -> Result<(), String> {
+    pub fn check_backups(&self) -> Result<(), Error> {
         let lacks_store = self.backup_interval().is_some() && !self.has_object_store();
-        if lacks_store { Err(format!("{INTERVAL} requires {URL}")) } else { Ok(()) }
+        if lacks_store { Err(failure!("{INTERVAL} requires {URL}")) } else { Ok(()) }
     }
 
     /// Returns the bytes that each shard may hold for the uploads of a backup. With a store, backups can begin at any time.

@@ -16,6 +16,7 @@ use super::unknown_key_checks::{Recognition, Unused, recognize_all};
 use super::unsupported_kafka_keys::key_of_listener;
 use super::value::ConfigError;
 use coreline_formats::log::log_config::Durability;
+use coreline_formats::{Error, failure};
 use coreline_security::authorizer::AuthorizerRules;
 use coreline_security::delegation_token::TokenRules;
 use coreline_security::keyring::Keyring;
@@ -261,10 +262,10 @@ impl Default for BrokerConfig {
 ///
 /// # Errors
 /// A text without `=` or without a key.
-pub fn parse_override(text: &str) -> Result<Override, String> {
+pub fn parse_override(text: &str) -> Result<Override, Error> {
     match text.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), value.to_owned())),
-        _ => Err(format!("{text:?}: expected key=value")),
+        _ => Err(failure!("{text:?}: expected key=value")),
     }
 }
 

@@ -5,6 +5,7 @@ use super::key_definition::{Definition, Kind, Rule};
 use super::value::items;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::pattern::{Pattern, PatternError};
+use coreline_formats::{Error, failure};
 use std::collections::BTreeMap;
 
 /// What error messages call the subscriptions.
@@ -59,18 +60,18 @@ pub(super) fn check(key: &str, value: &str) -> Result<(), CommandError> {
         }
         ("match", _) => patterns(value, Pattern::new)
             .map(drop)
-            .map_err(|message| CommandError::new(ErrorCode::InvalidConfig, message)),
+            .map_err(|why| CommandError::new(ErrorCode::InvalidConfig, why.into_message())),
         _ => Ok(()),
     }
 }
 
 /// Parses the value of `match`: each pattern with the index of its selector in [`SELECTORS`]. As in Kafka, the last pattern
 /// of a selector counts.
-fn patterns(text: &str, compile: fn(&str) -> Result<Pattern, PatternError>) -> Result<Vec<(usize, Pattern)>, String> {
+fn patterns(text: &str, compile: fn(&str) -> Result<Pattern, PatternError>) -> Result<Vec<(usize, Pattern)>, Error> {
     let mut last = BTreeMap::new();
     for item in items(text) {
         let expected = || {
-            format!(
+            failure!(
                 "Illegal client matching pattern: {item}. Expected SELECTOR=REGEX, with one of the selectors {}.",
                 SELECTORS.join(", ")
             )
@@ -84,7 +85,7 @@ fn patterns(text: &str, compile: fn(&str) -> Result<Pattern, PatternError>) -> R
     let compile = |(selector, pattern): (usize, String)| {
         compile(&pattern)
             .map(|compiled| (selector, compiled))
-            .map_err(|error| format!("Illegal client matching pattern: {pattern}: {error}"))
+            .map_err(|error| failure!("Illegal client matching pattern: {pattern}: {error}"))
     };
     last.into_iter().map(compile).collect()
 }

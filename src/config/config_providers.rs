@@ -12,6 +12,7 @@ use super::properties::read_properties;
 use super::security_keys::security_key;
 use super::value::{ConfigError, items};
 use coreline_formats::text;
+use coreline_formats::{Error, failure};
 use regex::Regex;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -35,7 +36,7 @@ pub trait VariableSource {
     ///
     /// # Errors
     /// The file cannot be read.
-    fn file(&self, path: &Path) -> Result<Option<Vec<u8>>, String>;
+    fn file(&self, path: &Path) -> Result<Option<Vec<u8>>, Error>;
 }
 
 /// Kafka's providers.
@@ -98,7 +99,7 @@ pub fn replace_variables_of_client(
     for (key, value) in settings.iter_mut().filter(|(key, value)| value.contains("${") && is_used(key)) {
         match replaced(value, &providers, source) {
             Ok(new) => *value = new,
-            Err(problem) => errors.push(ConfigError::Variable { key: key.clone(), problem }),
+            Err(problem) => errors.push(ConfigError::Variable { key: key.clone(), problem: problem.into_message() }),
         }
     }
     if errors.is_empty() { Ok(()) } else { Err(errors) }
@@ -141,7 +142,7 @@ pub(super) fn why_unresolved(value: &str, providers: &str) -> Option<String> {
     ))
 }
 
-fn replaced(value: &str, providers: &[Provider<'_>], source: &dyn VariableSource) -> Result<String, String> {
+fn replaced(value: &str, providers: &[Provider<'_>], source: &dyn VariableSource) -> Result<String, Error> {
     let mut text = String::with_capacity(value.len());
     let mut rest = value;
     while let Some(begin) = rest.find("${") {
@@ -154,7 +155,7 @@ fn replaced(value: &str, providers: &[Provider<'_>], source: &dyn VariableSource
         match (provider, parts) {
             (Some(provider), Some((_, wanted))) => {
                 let (path, key) = wanted.split_once(':').unwrap_or(("", wanted));
-                let found = provider.get(path, key, source).map_err(|problem| format!("{variable}: {problem}"))?;
+                let found = provider.get(path, key, source).map_err(|problem| problem.about(variable))?;
                 text.push_str(&found);
             }
             _ => text.push_str(variable),
@@ -166,13 +167,13 @@ fn replaced(value: &str, providers: &[Provider<'_>], source: &dyn VariableSource
 }
 
 impl Provider<'_> {
-    fn kind(&self) -> Result<Kind, String> {
+    fn kind(&self) -> Result<Kind, Error> {
         let (name, class) = (self.name, self.class.unwrap_or_default());
         match class.strip_prefix(PACKAGE) {
             Some("EnvVarConfigProvider") => Ok(Kind::EnvVar),
             Some("FileConfigProvider") => Ok(Kind::File),
             Some("DirectoryConfigProvider") => Ok(Kind::Directory),
-            _ => Err(format!(
+            _ => Err(failure!(
                 "{PROVIDERS}.{name}.class is \"{class}\", expected EnvVarConfigProvider, FileConfigProvider or \
                  DirectoryConfigProvider of {}",
                 PACKAGE.trim_end_matches('.')
@@ -186,58 +187,58 @@ impl Provider<'_> {
         (key, value)
     }
 
-    fn get(&self, path: &str, key: &str, source: &dyn VariableSource) -> Result<String, String> {
+    fn get(&self, path: &str, key: &str, source: &dyn VariableSource) -> Result<String, Error> {
         match self.kind()? {
             Kind::EnvVar => {
                 if !path.is_empty() {
-                    return Err(format!("expected ${{{}:VARIABLE}}, without a path", self.name));
+                    return Err(failure!("expected ${{{}:VARIABLE}}, without a path", self.name));
                 }
                 self.check_name(key)?;
-                source.environment(key).ok_or_else(|| format!("the environment variable {key} is not set"))
+                source.environment(key).ok_or_else(|| failure!("the environment variable {key} is not set"))
             }
             Kind::File => {
                 let path = self.allowed_path(path, "FILE:KEY")?;
-                let bytes = source.file(&path)?.ok_or_else(|| format!("there is no file {}", path.display()))?;
-                let found = read_properties(&bytes).map_err(|e| format!("{}: {e}", path.display()))?;
+                let bytes = source.file(&path)?.ok_or_else(|| failure!("there is no file {}", path.display()))?;
+                let found = read_properties(&bytes).map_err(|e| failure!("{}: {e}", path.display()))?;
                 let property = found.into_iter().find(|p| p.key == key).map(|p| p.value);
-                property.ok_or_else(|| format!("{} has no key {key}", path.display()))
+                property.ok_or_else(|| failure!("{} has no key {key}", path.display()))
             }
             Kind::Directory => {
                 let path = self.allowed_path(path, "DIRECTORY:FILE")?;
                 // The key is the name of a file in the directory, never a path to another place.
                 let is_name = Path::new(key).components().eq([Component::Normal(key.as_ref())]);
                 let bytes = if is_name { source.file(&path.join(key))? } else { None };
-                let bytes = bytes.ok_or_else(|| format!("{} has no file {key}", path.display()))?;
-                text::decode(&bytes).map(Cow::into_owned).map_err(|error| format!("the file {key}: {error}"))
+                let bytes = bytes.ok_or_else(|| failure!("{} has no file {key}", path.display()))?;
+                text::decode(&bytes).map(Cow::into_owned).map_err(|error| failure!("the file {key}: {error}"))
             }
         }
     }
 
     /// Checks an environment variable's name against `allowlist.pattern`.
-    fn check_name(&self, name: &str) -> Result<(), String> {
+    fn check_name(&self, name: &str) -> Result<(), Error> {
         let (parameter, pattern) = self.parameter("allowlist.pattern");
         let Some(pattern) = pattern else { return Ok(()) };
-        let allowed = Regex::new(&format!("^(?:{pattern})$")).map_err(|e| format!("{parameter}={pattern}: {e}"))?;
-        if allowed.is_match(name) { Ok(()) } else { Err(format!("{parameter}={pattern} does not allow {name}")) }
+        let allowed = Regex::new(&format!("^(?:{pattern})$")).map_err(|e| failure!("{parameter}={pattern}: {e}"))?;
+        if allowed.is_match(name) { Ok(()) } else { Err(failure!("{parameter}={pattern} does not allow {name}")) }
     }
 
     /// Returns the path if `allowed.paths` allows it.
-    fn allowed_path(&self, path: &str, form: &str) -> Result<PathBuf, String> {
+    fn allowed_path(&self, path: &str, form: &str) -> Result<PathBuf, Error> {
         if path.is_empty() {
-            return Err(format!("expected ${{{}:{form}}}", self.name));
+            return Err(failure!("expected ${{{}:{form}}}", self.name));
         }
         let (parameter, allowed) = self.parameter("allowed.paths");
         let Some(allowed) = allowed else { return Ok(PathBuf::from(path)) };
         let path = normalized(Path::new(path));
         for place in allowed.split(',').map(|place| normalized(Path::new(place.trim()))) {
             if !place.is_absolute() {
-                return Err(format!("{parameter}: {} is not an absolute path", place.display()));
+                return Err(failure!("{parameter}: {} is not an absolute path", place.display()));
             }
             if path.starts_with(&place) {
                 return Ok(path);
             }
         }
-        Err(format!("{parameter}={allowed} does not allow {}", path.display()))
+        Err(failure!("{parameter}={allowed} does not allow {}", path.display()))
     }
 }
 
@@ -270,18 +271,18 @@ mod tests {
             [("RACK", "r1"), ("PORT", "9092")].iter().find(|(known, _)| *known == name).map(|(_, v)| (*v).to_owned())
         }
 
-        fn file(&self, path: &Path) -> Result<Option<Vec<u8>>, String> {
+        fn file(&self, path: &Path) -> Result<Option<Vec<u8>>, Error> {
             match path.to_str() {
                 Some("/etc/c/place.properties") => Ok(Some(b"rack=r2\na\\:b = r3".to_vec())),
                 Some("/etc/c/secrets/rack") => Ok(Some(b"r4\n".to_vec())),
-                Some("/etc/c/locked") => Err("/etc/c/locked cannot be read".to_owned()),
+                Some("/etc/c/locked") => Err("/etc/c/locked cannot be read".into()),
                 _ => Ok(None),
             }
         }
     }
 
     /// Replaces the variables in the value of `broker.rack`, with one provider of each kind and one of a plugin.
-    fn rack(value: &str, more: Pairs<'_>) -> Result<String, String> {
+    fn rack(value: &str, more: Pairs<'_>) -> Result<String, Error> {
         let settings = [
             ("config.providers", "env, file,dir,vault,gone"),
             ("config.providers.env.class", "org.apache.kafka.common.config.provider.EnvVarConfigProvider"),
@@ -338,9 +339,9 @@ mod tests {
         ];
         for (value, more, expected) in table {
             let error = rack(value, more).expect_err(value);
-            assert!(error.contains(expected), "{value}: {error}");
+            assert!(error.message().contains(expected), "{value}: {error}");
         }
-        assert!(rack("${gone:a}", &[]).is_err_and(|e| e.contains("config.providers.gone.class is \"\"")));
+        assert!(rack("${gone:a}", &[]).is_err_and(|e| e.message().contains("config.providers.gone.class is \"\"")));
         assert_eq!(rack("${env:PORT}", &names).as_deref(), Ok("9092"));
         assert_eq!(rack("${file:/etc/c/./place.properties:rack}", &paths).as_deref(), Ok("r2"));
     }

@@ -3,6 +3,7 @@
 use super::http_listener;
 use super::security_keys::{security_default, security_key};
 use super::{BrokerConfig, keys};
+use coreline_formats::{Error, failure};
 use coreline_security::keyring::Place;
 use coreline_security::settings::{Stores, TlsSettings};
 use std::collections::BTreeMap;
@@ -56,11 +57,11 @@ impl BrokerConfig {
     ///
     /// # Errors
     /// The settings contradict each other or the file, or a password cannot be decrypted.
-    pub fn dynamic_stores(&self, listener: &str, own: &BTreeMap<String, String>) -> Result<Option<Stores>, String> {
+    pub fn dynamic_stores(&self, listener: &str, own: &BTreeMap<String, String>) -> Result<Option<Stores>, Error> {
         let mut plain = BTreeMap::new();
         for (key, value) in own.iter().filter(|(key, _)| listener_of(key) == Some(listener)) {
             let value = self.credential_keys.decrypt(&Place::of_setting(self.node_id, key), value.as_bytes());
-            let value = value.map_err(|error| format!("{key}: {error}"))?;
+            let value = value.map_err(|error| failure!("{key}: {error}"))?;
             plain.insert(key.as_str(), String::from_utf8_lossy(value.expose()).trim().to_owned());
         }
         if plain.is_empty() {
@@ -80,7 +81,7 @@ impl BrokerConfig {
     pub fn use_dynamic_stores(&self, own: &BTreeMap<String, String>) -> Vec<String> {
         let mut problems = Vec::new();
         for StoreUse { listener, settings, .. } in self.store_uses() {
-            match self.dynamic_stores(&listener, own) {
+            match self.dynamic_stores(&listener, own).map_err(Error::into_message) {
                 Ok(stores) => settings.dynamic.set(stores),
                 Err(why) if problems.contains(&why) => {}
                 Err(why) => problems.push(why),

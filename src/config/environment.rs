@@ -11,6 +11,7 @@ use super::explain::{Origin, Setting};
 use super::keys;
 use super::properties::parse_properties;
 use super::unknown_key_checks::is_setting;
+use coreline_formats::{Error, failure};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -46,16 +47,16 @@ pub fn add_variables(
     settings: &mut Vec<Setting>,
     variables: &[(String, String)],
     source: &dyn VariableSource,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, Error> {
     let mut made: BTreeMap<String, String> = BTreeMap::new();
     let (mut of_secrets, mut others) = (Vec::new(), Vec::new());
     for (name, value) in variables {
         let Some(key) = key_of_variable(name) else { continue };
-        if let Some(setting) = of_secret(&key, value, source).map_err(|problem| format!("{name}: {problem}"))? {
+        if let Some(setting) = of_secret(&key, value, source).map_err(|problem| problem.about(name))? {
             of_secrets.push(setting);
         } else if is_setting(&key) {
             // The images write such a line into a file, so escapes in the value count.
-            let lines = parse_properties(&format!("{key}={value}")).map_err(|e| format!("{name}: {}", e.what))?;
+            let lines = parse_properties(&format!("{key}={value}")).map_err(|e| failure!("{name}: {}", e.what))?;
             made.extend(lines.into_iter().map(|line| (line.key, line.value)));
         } else {
             others.push(name.clone());
@@ -73,7 +74,7 @@ pub fn add_variables(
 }
 
 /// Returns the setting that a variable makes of a file in [`SECRETS`]; `None` if the variable has another meaning.
-fn of_secret(key: &str, file: &str, source: &dyn VariableSource) -> Result<Option<(String, String)>, String> {
+fn of_secret(key: &str, file: &str, source: &dyn VariableSource) -> Result<Option<(String, String)>, Error> {
     if file.is_empty() {
         return Ok(None);
     }
@@ -84,8 +85,8 @@ fn of_secret(key: &str, file: &str, source: &dyn VariableSource) -> Result<Optio
         return Ok(Some((key, path)));
     }
     let Some(key) = target(&PASSWORDS) else { return Ok(None) };
-    let bytes = source.file(Path::new(&path))?.ok_or_else(|| format!("there is no file {path}"))?;
-    let password = String::from_utf8(bytes).map_err(|_| format!("{path}: expected UTF-8 text"))?;
+    let bytes = source.file(Path::new(&path))?.ok_or_else(|| failure!("there is no file {path}"))?;
+    let password = String::from_utf8(bytes).map_err(|_| failure!("{path}: expected UTF-8 text"))?;
     Ok(Some((key, password.trim_end_matches('\n').to_owned())))
 }
 
@@ -133,13 +134,13 @@ mod tests {
             None
         }
 
-        fn file(&self, path: &Path) -> Result<Option<Vec<u8>>, String> {
+        fn file(&self, path: &Path) -> Result<Option<Vec<u8>>, Error> {
             Ok((path == Path::new("/etc/kafka/secrets/word")).then(|| b"pass word\n".to_vec()))
         }
     }
 
     /// Adds variables to the lines of a file. Returns all settings, and the variables that are none.
-    fn added(file: &str, variables: &[(&str, &str)]) -> Result<(Vec<String>, Vec<String>), String> {
+    fn added(file: &str, variables: &[(&str, &str)]) -> Result<(Vec<String>, Vec<String>), Error> {
         let lines = parse_properties(file).expect("properties").into_iter();
         let mut settings: Vec<Setting> =
             lines.map(|line| Setting { key: line.key, value: line.value, origin: Origin::File(line.line) }).collect();
@@ -202,9 +203,12 @@ mod tests {
             );
         }
         let missing = added("", &[("KAFKA_SSL_KEY_CREDENTIALS", "gone")]).expect_err("there is no such file");
-        assert_eq!(missing, "KAFKA_SSL_KEY_CREDENTIALS: there is no file /etc/kafka/secrets/gone");
+        assert_eq!(missing.message(), "KAFKA_SSL_KEY_CREDENTIALS: there is no file /etc/kafka/secrets/gone");
         let escape = added("", &[("KAFKA_BROKER_RACK", "\\u00")]).expect_err("half an escape");
-        assert!(escape.starts_with("KAFKA_BROKER_RACK: ") && escape.contains("four hexadecimal digits"), "{escape}");
+        assert!(
+            escape.message().starts_with("KAFKA_BROKER_RACK: ") && escape.message().contains("four hexadecimal digits"),
+            "{escape}"
+        );
     }
 
     #[test]

@@ -5,6 +5,7 @@ use super::find_key::broker_key;
 use super::key_definition::Kind;
 use super::unsupported_kafka_keys::RETIRED;
 use super::{BrokerConfig, keys};
+use coreline_formats::{Error, failure};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -44,19 +45,19 @@ impl BrokerConfig {
     ///
     /// # Errors
     /// An item of [`SETTINGS`] is no valid value of a dynamic key.
-    pub fn founding_settings(&self) -> Result<Vec<(String, String)>, String> {
+    pub fn founding_settings(&self) -> Result<Vec<(String, String)>, Error> {
         let read = |item: &String| {
             let pair = item.split_once('=').map(|(name, value)| (name.trim(), value.trim()));
             let (name, value) = pair.filter(|(name, _)| can_be_stored(name)).ok_or_else(|| {
                 let name = pair.map_or(item.as_str(), |(name, _)| name);
-                format!(
+                failure!(
                     "{SETTINGS}: expected KEY=VALUE with a key that `coreline setting set` accepts, got {name:?}. Give \
                      other settings a line of their own"
                 )
             })?;
             let change = [(name.to_owned(), AlterOperation::Set, Some(value.to_owned()))];
             alter(Scope::Broker, &BTreeMap::new(), &change)
-                .map_err(|error| format!("{SETTINGS}: {}", error.message))?;
+                .map_err(|error| failure!("{SETTINGS}: {}", error.message))?;
             Ok((name.to_owned(), value.to_owned()))
         };
         let is_retired = |item: &&String| item.split_once('=').is_some_and(|(name, _)| RETIRED.contains(&name.trim()));
@@ -69,7 +70,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn stored(list: &str) -> Result<Vec<(String, String)>, String> {
+    fn stored(list: &str) -> Result<Vec<(String, String)>, Error> {
         BrokerConfig::of(&[(SETTINGS, list)]).founding_settings()
     }
 
@@ -77,7 +78,7 @@ mod tests {
     fn only_valid_values_of_dynamic_keys_are_stored() {
         assert_eq!(stored(" min.insync.replicas = 2 "), Ok(vec![("min.insync.replicas".to_owned(), "2".to_owned())]));
         for wrong in ["min.insync.replicas", "min.insync.replicas=0", "node.id=3", "no.such.key=1"] {
-            assert!(stored(wrong).is_err_and(|why| why.starts_with(SETTINGS)), "{wrong}");
+            assert!(stored(wrong).is_err_and(|why| why.message().starts_with(SETTINGS)), "{wrong}");
         }
     }
 

@@ -12,6 +12,7 @@
 use super::keys;
 use super::unknown_key_checks::Unused;
 use super::value::ConfigError;
+use coreline_formats::{Error, failure};
 use coreline_security::SecurityProtocol;
 use coreline_security::settings::{ListenerSecurity, SettingError};
 use std::collections::BTreeMap;
@@ -121,7 +122,7 @@ pub(super) struct Listeners {
     /// All addresses of the controller listeners, in `listeners` or advertised.
     pub(super) controller_addresses: Vec<Endpoint>,
     /// Why the first controller listener cannot be opened, such as `uses SSL, …`; `None` if it can.
-    pub(super) obstacle: Option<String>,
+    pub(super) obstacle: Option<Error>,
 }
 
 /// A name and an address from one of the lists.
@@ -203,11 +204,11 @@ fn controller_security(
     protocols: &BTreeMap<String, SecurityProtocol>,
     name: &str,
     secure: Secure<'_>,
-) -> Result<ListenerSecurity, String> {
+) -> Result<ListenerSecurity, Error> {
     match protocols.get(name) {
-        Some(protocol) => secure(name, *protocol).map_err(|error| format!("uses {}, and {error}", protocol.name())),
+        Some(protocol) => secure(name, *protocol).map_err(|error| failure!("uses {}, and {error}", protocol.name())),
         None if !settings.are_protocols_set => Ok(ListenerSecurity::default()),
-        None => Err(format!("has no security protocol: add {name}:PLAINTEXT to {PROTOCOLS}")),
+        None => Err(failure!("has no security protocol: add {name}:PLAINTEXT to {PROTOCOLS}")),
     }
 }
 
@@ -336,10 +337,10 @@ mod tests {
     use proptest::prelude::*;
 
     /// Reads settings that stand on one line, separated by blanks.
-    fn read(settings: &str) -> Result<BrokerConfig, String> {
+    fn read(settings: &str) -> Result<BrokerConfig, Error> {
         let pairs = settings.split(' ').map(|pair| pair.split_once('=').expect("key=value"));
         let config = BrokerConfig::from_settings(pairs.map(|(key, value)| (key.to_owned(), value.to_owned())));
-        config.map_err(|errors| errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
+        config.map_err(|errors| errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n").into())
     }
 
     /// Returns the listeners with the addresses that their clients are told, and those that are not opened.
@@ -425,10 +426,10 @@ mod tests {
         ];
         for (settings, expected) in table {
             let error = read(&format!("{settings} {map},PLAINTEXT:PLAINTEXT")).expect_err(settings);
-            assert!(error.contains(expected), "{settings}: {error}");
+            assert!(error.message().contains(expected), "{settings}: {error}");
         }
         let error = read("listener.security.protocol.map=A:TLS").expect_err("no such protocol");
-        assert!(error.contains("expected NAME:PROTOCOL"), "{error}");
+        assert!(error.message().contains("expected NAME:PROTOCOL"), "{error}");
     }
 
     proptest! {

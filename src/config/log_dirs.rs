@@ -110,8 +110,9 @@ impl BrokerConfig {
 mod tests {
     use super::*;
     use crate::tests::map;
+    use coreline_formats::Error;
 
-    fn dirs(log_dirs: &str, metadata: &str) -> Result<(String, Vec<String>), String> {
+    fn dirs(log_dirs: &str, metadata: &str) -> Result<(String, Vec<String>), Error> {
         let settings = [("log.dirs", log_dirs), ("metadata.log.dir", metadata)].map(|(k, v)| (k.into(), v.into()));
         let config = BrokerConfig::from_settings(settings).map_err(|errors| errors[0].to_string())?;
         let shown = |dir: &PathBuf| dir.display().to_string();
@@ -142,7 +143,7 @@ mod tests {
             ("/m/a", "/m", "/m/a is inside /m"),
         ] {
             let refusal = dirs(log_dirs, metadata).expect_err(log_dirs);
-            assert!(refusal.contains(expected), "{refusal}");
+            assert!(refusal.message().contains(expected), "{refusal}");
         }
     }
 

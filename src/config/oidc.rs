@@ -132,6 +132,7 @@ impl BrokerConfig {
 mod tests {
     use super::*;
     use crate::tests::map;
+    use coreline_formats::{Error, failure};
 
     const VALID: [(&str, &str); 5] = [
         (AUTHORIZER_KEY, ""),
@@ -141,9 +142,9 @@ mod tests {
         ("coreline.http.oidc.redirect.url", "http://[::1]:8081/kafka/console/login/callback"),
     ];
 
-    fn with(key: &str, value: &str) -> Result<BrokerConfig, String> {
+    fn with(key: &str, value: &str) -> Result<BrokerConfig, Error> {
         let settings = map(&[&VALID[..], &[(key, value)]].concat());
-        BrokerConfig::from_settings(settings).map_err(|errors| errors[0].to_string())
+        BrokerConfig::from_settings(settings).map_err(|errors| failure!("{}", errors[0]))
     }
 
     #[test]
@@ -171,7 +172,7 @@ mod tests {
         ] {
             let key = format!("{PREFIX}{name}");
             let error = with(&key, value).expect_err(value);
-            assert!(error.starts_with(&format!("{key}: expected")), "{error}");
+            assert!(error.message().starts_with(&format!("{key}: expected")), "{error}");
         }
     }
 

@@ -16,6 +16,7 @@ use super::topic::effective;
 use super::value::{items, parse_value};
 use super::{BrokerConfig, DynamicValues};
 use coreline_formats::pattern::Pattern;
+use coreline_formats::{Error, failure};
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -114,11 +115,11 @@ enum Allowed {
 }
 
 impl Allowed {
-    fn parse(what: &str, text: &str) -> Result<Self, String> {
+    fn parse(what: &str, text: &str) -> Result<Self, Error> {
         let setting = match what {
             PARTITIONS | REPLICAS => None,
             _ => Some(topic_key(what).map_err(|error| {
-                format!(
+                failure!(
                     "expected {PREFIXES}, {EXCLUDED}, {MODE}, {PATTERN}, {PARTITIONS}, {REPLICAS} or a topic setting after \
                      the name of the policy; {error}"
                 )
@@ -136,7 +137,7 @@ impl Allowed {
         let bound = |text: &str, open: f64| if text.trim().is_empty() { Some(open) } else { number(what, text) };
         match (bound(low, f64::NEG_INFINITY), bound(high, f64::INFINITY)) {
             (Some(low), Some(high)) if low <= high => Ok(Self::Range(low, high)),
-            _ => Err("expected a number without a unit, or a range such as 3.., ..100 or 1..12".to_owned()),
+            _ => Err("expected a number without a unit, or a range such as 3.., ..100 or 1..12".into()),
         }
     }
 
@@ -179,7 +180,7 @@ pub struct Policy {
 }
 
 impl Policy {
-    fn add(&mut self, rule: &str, text: &str) -> Result<(), String> {
+    fn add(&mut self, rule: &str, text: &str) -> Result<(), Error> {
         let text = text.trim();
         match rule {
             PREFIXES | EXCLUDED => {
@@ -195,7 +196,7 @@ impl Policy {
                 *(if rule == PREFIXES { &mut self.prefixes } else { &mut self.excluded }) = list;
             }
             MODE if text == "enforce" || text == "warn" => self.only_warns = text == "warn",
-            MODE => return Err("expected enforce or warn".to_owned()),
+            MODE => return Err("expected enforce or warn".into()),
             PATTERN => self.pattern = Some(text.to_owned()),
             _ => self.limits.push(Limit {
                 what: rule.to_owned(),
@@ -255,18 +256,18 @@ impl Policy {
 ///
 /// # Errors
 /// What was expected.
-pub fn check(key: &str, value: &str) -> Result<(), String> {
+pub fn check(key: &str, value: &str) -> Result<(), Error> {
     let is_name = |name: &str| {
         (1..=64).contains(&name.len()) && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-'))
     };
     let Some((_, rule)) = split(key).filter(|(name, _)| is_name(name)) else {
-        return Err(format!("expected {PREFIX}NAME.RULE, with 1 to 64 letters, digits, '_' or '-' in the name"));
+        return Err(failure!("expected {PREFIX}NAME.RULE, with 1 to 64 letters, digits, '_' or '-' in the name"));
     };
     if value.len() > VALUE_LEN_MAX {
-        return Err(format!("expected at most {VALUE_LEN_MAX} bytes"));
+        return Err(failure!("expected at most {VALUE_LEN_MAX} bytes"));
     }
     if rule == PATTERN {
-        Pattern::new(value.trim()).map_err(|error| format!("expected a regular expression: {error}"))?;
+        Pattern::new(value.trim()).map_err(|error| failure!("expected a regular expression: {error}"))?;
     }
     Policy::default().add(rule, value)
 }
@@ -286,14 +287,14 @@ pub fn read(cluster: &Settings) -> Vec<Policy> {
 ///
 /// # Errors
 /// There are too many, or one has no prefixes.
-pub fn check_all(cluster: &Settings) -> Result<(), String> {
+pub fn check_all(cluster: &Settings) -> Result<(), Error> {
     let all = read(cluster);
     if all.len() > POLICIES_MAX {
-        return Err(format!("A cluster can have {POLICIES_MAX} policies. Delete one first."));
+        return Err(failure!("A cluster can have {POLICIES_MAX} policies. Delete one first."));
     }
     match all.iter().find(|policy| policy.prefixes.is_empty()) {
         None => Ok(()),
-        Some(Policy { name, .. }) => Err(format!(
+        Some(Policy { name, .. }) => Err(failure!(
             "Policy '{name}' would have no {PREFIX}{name}.{PREFIXES}. Set that too (* for all topics), or delete all settings \
              of the policy at once."
         )),
@@ -398,10 +399,11 @@ mod tests {
         ];
         for (key, value, expected) in table {
             let error = check(&format!("{PREFIX}{key}"), value).expect_err(key);
-            assert!(error.contains(expected), "{key}: {error}");
+            assert!(error.message().contains(expected), "{key}: {error}");
         }
         assert!(
-            check_all(&map(&[("coreline.policy.q.partitions", "1")])).is_err_and(|error| error.contains("q.prefixes"))
+            check_all(&map(&[("coreline.policy.q.partitions", "1")]))
+                .is_err_and(|error| error.message().contains("q.prefixes"))
         );
         let in_file = BrokerConfig::from_settings(cluster(&[])).expect_err("not in a file");
         assert!(in_file[0].to_string().contains("coreline setting set"), "{in_file:?}");

@@ -1,6 +1,7 @@
 //! Parses `server.properties`, which has the text format of Java's `Properties`.
 
 use coreline_formats::text::Unchecked;
+use coreline_formats::{Error, failure};
 use std::collections::BTreeMap;
 
 /// An invalid line.
@@ -64,12 +65,12 @@ pub fn parse_properties(text: &str) -> Result<Vec<Property>, PropertiesError> {
             logical.push_str(next.trim_start_matches(is_blank));
         }
         let (key, value) = split(&logical);
-        let fail = |what: String| PropertiesError { line, what };
+        let fail = |why: Error| PropertiesError { line, what: why.into_message() };
         let (key, value) = (unescape(key).map_err(fail)?, unescape(value).map_err(fail)?);
         match (key.is_empty(), value.is_empty()) {
             // Only a backslash at the end of the file.
             (true, true) => {}
-            (true, false) => return Err(fail("expected key=value, found no key".to_owned())),
+            (true, false) => return Err(fail("expected key=value, found no key".into())),
             (false, _) => found.push(Property { line, key, value }),
         }
     }
@@ -121,7 +122,7 @@ fn split(line: &str) -> (&str, &str) {
     (key, rest.trim_start_matches(is_blank))
 }
 
-fn unescape(text: &str) -> Result<String, String> {
+fn unescape(text: &str) -> Result<String, Error> {
     let mut plain = String::with_capacity(text.len());
     let mut chars = text.chars();
     while let Some(c) = chars.next() {
@@ -143,7 +144,7 @@ fn unescape(text: &str) -> Result<String, String> {
 }
 
 /// Reads the character of a `\u` escape. Java writes characters above `\uffff` as two escapes, a surrogate pair.
-fn unicode_escape(chars: &mut std::str::Chars<'_>) -> Result<char, String> {
+fn unicode_escape(chars: &mut std::str::Chars<'_>) -> Result<char, Error> {
     let first = code_unit(chars)?;
     let mut units = vec![first];
     if (0xd800..0xdc00).contains(&first) {
@@ -154,14 +155,14 @@ fn unicode_escape(chars: &mut std::str::Chars<'_>) -> Result<char, String> {
         }
     }
     let found = char::decode_utf16(units).next().and_then(Result::ok);
-    found.ok_or_else(|| format!("\\u{first:04x} is half of a surrogate pair: expected the other half after it"))
+    found.ok_or_else(|| failure!("\\u{first:04x} is half of a surrogate pair: expected the other half after it"))
 }
 
-fn code_unit(chars: &mut std::str::Chars<'_>) -> Result<u16, String> {
+fn code_unit(chars: &mut std::str::Chars<'_>) -> Result<u16, Error> {
     let digits: String = chars.take(4).collect();
     let valid = digits.len() == 4 && digits.bytes().all(|b| b.is_ascii_hexdigit());
     let unit = u16::from_str_radix(&digits, 16).ok().filter(|_| valid);
-    unit.ok_or_else(|| format!("\\u{digits}: expected four hexadecimal digits"))
+    unit.ok_or_else(|| failure!("\\u{digits}: expected four hexadecimal digits"))
 }
 
 #[cfg(test)]

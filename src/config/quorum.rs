@@ -319,16 +319,17 @@ fn take_listener(settings: &QuorumSettings, listeners: &mut Listeners) -> Option
 mod tests {
     use super::*;
     use crate::{BrokerConfig, CoreChoice, ThisHost};
+    use coreline_formats::Error;
     use proptest::collection::btree_map;
     use proptest::prelude::*;
 
     /// Reads settings that stand on one line, separated by blanks, on a machine with a name and an address.
-    fn read(settings: &str) -> Result<BrokerConfig, String> {
+    fn read(settings: &str) -> Result<BrokerConfig, Error> {
         let host = ThisHost { name: Some("Kafka-1.example.org".to_owned()), address: Some("10.0.0.5".to_owned()) };
         let pairs = settings.split(' ').map(|pair| pair.split_once('=').expect("key=value"));
         let pairs = pairs.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let config = BrokerConfig::from_settings_on(&host, pairs);
-        config.map_err(|errors| errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
+        config.map_err(|errors| errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n").into())
     }
 
     fn valid(settings: &str) -> BrokerConfig {
@@ -466,14 +467,14 @@ mod tests {
         ];
         for (settings, expected) in table {
             let error = read(&settings).expect_err(expected);
-            assert!(error.contains(expected) && error.lines().count() == 1, "{settings}: {error}");
+            assert!(error.message().contains(expected) && error.message().lines().count() == 1, "{settings}: {error}");
         }
         let tls = "listeners=IN://:9091,OUT://:9092,C://:9093 inter.broker.listener.name=IN controller.listener.names=C \
                    listener.security.protocol.map=IN:SSL,OUT:PLAINTEXT,C:PLAINTEXT";
         assert!(read(tls).is_ok(), "there may be no other brokers");
         let error = read(&format!("{tls} {three}")).expect_err("there are others");
         assert!(
-            error.contains("the listener IN cannot be opened: it is the inter-broker listener and uses SSL"),
+            error.message().contains("the listener IN cannot be opened: it is the inter-broker listener and uses SSL"),
             "{error}"
         );
     }

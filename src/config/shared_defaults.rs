@@ -25,6 +25,7 @@ use super::BrokerConfig;
 use super::describe::{DynamicValues, Source, describe_broker};
 use super::key_definition::KeyScope;
 use super::resource_type::BROKER;
+use coreline_formats::{Error, failure};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
@@ -68,13 +69,13 @@ impl BrokerDefaults {
     ///
     /// # Errors
     /// The broker has refused the request, or has a value that this version does not know.
-    pub fn from_response(response: &DescribeConfigsResponse) -> Result<Self, String> {
+    pub fn from_response(response: &DescribeConfigsResponse) -> Result<Self, Error> {
         let [result] = &response.results[..] else {
-            return Err(format!("expected the settings of 1 broker, got {}", response.results.len()));
+            return Err(failure!("expected the settings of 1 broker, got {}", response.results.len()));
         };
         if result.error_code != 0 {
             let message = result.error_message.as_deref().unwrap_or_default();
-            return Err(format!("DescribeConfigs failed with error code {}: {message}", result.error_code));
+            return Err(failure!("DescribeConfigs failed with error code {}: {message}", result.error_code));
         }
         let synonyms = result.configs.iter().flat_map(|config| &config.synonyms);
         let found = Self::from_rows(synonyms.map(|row| (row.source, row.name.as_str(), row.value.as_deref())))?;
@@ -87,7 +88,7 @@ impl BrokerDefaults {
     ///
     /// # Errors
     /// The metadata has a value that this version does not know.
-    pub fn of(config: &BrokerConfig, dynamic: DynamicValues<'_>) -> Result<Self, String> {
+    pub fn of(config: &BrokerConfig, dynamic: DynamicValues<'_>) -> Result<Self, Error> {
         let described = describe_broker(config, dynamic);
         let synonyms = described.iter().flat_map(|key| &key.synonyms);
         Self::from_rows(synonyms.map(|row| (row.source.wire(), row.name.as_str(), row.value.as_deref())))
@@ -97,12 +98,12 @@ impl BrokerDefaults {
     ///
     /// # Errors
     /// One of these settings has an invalid value.
-    pub fn of_file(settings: &BTreeMap<String, String>) -> Result<Self, String> {
+    pub fn of_file(settings: &BTreeMap<String, String>) -> Result<Self, Error> {
         Self::from_rows(settings.iter().map(|(key, text)| (Source::StaticBroker.wire(), key.as_str(), Some(&**text))))
     }
 
     /// A row without a value is that of a secret.
-    fn from_rows<'a>(rows: impl Iterator<Item = (i8, &'a str, Option<&'a str>)>) -> Result<Self, String> {
+    fn from_rows<'a>(rows: impl Iterator<Item = (i8, &'a str, Option<&'a str>)>) -> Result<Self, Error> {
         let mut values = BTreeMap::new();
         for (source, key, text) in rows.filter(|(source, ..)| *source != Source::Default.wire()) {
             let Some(setting) = Setting::of(key) else { continue };
@@ -211,7 +212,7 @@ pub fn overridden_differences(brokers: &BTreeMap<i32, BrokerDefaults>) -> Vec<Di
 pub fn join(
     mut own: BrokerDefaults,
     others: &BTreeMap<i32, BrokerDefaults>,
-) -> Result<BTreeMap<String, String>, String> {
+) -> Result<BTreeMap<String, String>, Error> {
     let (mut taken, mut weaker) = (BTreeMap::new(), Vec::new());
     let has_store = Setting::of(super::tiering::URL).is_some_and(|url| own.value(url, OF_FILE) != url.default);
     for setting in SETTINGS.iter().filter(|setting| setting.is_inherited()) {
@@ -238,7 +239,7 @@ pub fn join(
             weaker.push(format!("its settings amount to {key}={value}, but broker {broker} has {key}={theirs}"));
         }
     }
-    if weaker.is_empty() { Ok(taken) } else { Err(weaker.join("; ")) }
+    if weaker.is_empty() { Ok(taken) } else { Err(weaker.join("; ").into()) }
 }
 
 /// Returns the settings that the files of all `others` have, and for which a broker has no value at all: as `key=value`, or only
@@ -389,7 +390,7 @@ mod tests {
             let joined = join(brokers(&[own], &[]).remove(&1).expect("one"), &brokers(others, &[]));
             match expected {
                 Ok(taken) => assert_eq!(joined, Ok(map(taken)), "{own:?} joins {others:?}"),
-                Err(part) => assert!(joined.as_ref().is_err_and(|why| why.contains(part)), "{joined:?}"),
+                Err(part) => assert!(joined.as_ref().is_err_and(|why| why.message().contains(part)), "{joined:?}"),
             }
         }
     }

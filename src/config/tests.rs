@@ -1,6 +1,7 @@
 //! Configuration files of Kafka and of its distributions, read as they are.
 
 use super::*;
+use coreline_formats::Error;
 use std::collections::BTreeMap;
 
 /// Returns settings as they are stored.
@@ -15,7 +16,7 @@ impl VariableSource for Nothing {
         None
     }
 
-    fn file(&self, _path: &std::path::Path) -> Result<Option<Vec<u8>>, String> {
+    fn file(&self, _path: &std::path::Path) -> Result<Option<Vec<u8>>, Error> {
         Ok(None)
     }
 }

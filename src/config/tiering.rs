@@ -8,6 +8,7 @@ pub(super) use topic_validation::validate;
 
 use super::BrokerConfig;
 use super::keys::{self, REMOTE_LOG_STORAGE_SYSTEM_ENABLE};
+use coreline_formats::{Error, failure};
 use std::collections::BTreeMap;
 
 /// The topic setting that enables tiered storage.
@@ -52,17 +53,17 @@ impl BrokerConfig {
     ///
     /// # Errors
     /// What to change.
-    pub fn check_tiering_switch(&self) -> Result<(), String> {
+    pub fn check_tiering_switch(&self) -> Result<(), Error> {
         match self
             .explicit(REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name)
             .filter(|value| !value.trim().is_empty())
             .map(|value| is_true(Some(value)))
         {
-            Some(true) if !self.has_object_store() => Err(format!(
+            Some(true) if !self.has_object_store() => Err(failure!(
                 "{REMOTE_LOG_STORAGE_SYSTEM_ENABLE}=true requires {URL}: Kafka's storage plugins and their settings are not used"
             )),
             Some(false) if self.has_object_store() => {
-                Err(format!("{REMOTE_LOG_STORAGE_SYSTEM_ENABLE}=false contradicts {URL}: remove one of them"))
+                Err(failure!("{REMOTE_LOG_STORAGE_SYSTEM_ENABLE}=false contradicts {URL}: remove one of them"))
             }
             _ => Ok(()),
         }

@@ -2,6 +2,7 @@
 
 use super::connection_settings::address_limits;
 use super::key_definition::{Kind, Rule};
+use coreline_formats::{Error, failure};
 use coreline_security::settings::SettingError;
 use std::collections::BTreeSet;
 
@@ -115,7 +116,7 @@ pub fn parse_value(key: &str, kind: Kind, rule: Rule, text: &str) -> Result<Valu
         Kind::String | Kind::Password => Value::Text(text.to_owned()),
         Kind::List => Value::List(list(text)),
     };
-    check(rule, &value).map_err(invalid)?;
+    check(rule, &value).map_err(|why| invalid(why.into_message()))?;
     Ok(value)
 }
 
@@ -129,35 +130,35 @@ pub(super) fn items(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
-fn check(rule: Rule, value: &Value) -> Result<(), String> {
+fn check(rule: Rule, value: &Value) -> Result<(), Error> {
     match (rule, value) {
-        (Rule::AtLeast(min), Value::Integer(n)) if *n < min => Err(format!("must be at least {min}")),
+        (Rule::AtLeast(min), Value::Integer(n)) if *n < min => Err(failure!("must be at least {min}")),
         (Rule::Between(min, max), Value::Integer(n)) if *n < min || *n > max => {
-            Err(format!("must be from {min} to {max}"))
+            Err(failure!("must be from {min} to {max}"))
         }
         (Rule::OneOf(words), Value::Text(text)) if !words.contains(&text.as_str()) => {
-            Err(format!("must be one of {}", words.join(", ")))
+            Err(failure!("must be one of {}", words.join(", ")))
         }
-        (Rule::Share, Value::Double(n)) if !(0.0..=1.0).contains(n) => Err("must be from 0 to 1".to_owned()),
-        (Rule::Positive, Value::Double(n)) if *n <= 0.0 => Err("must be above 0".to_owned()),
+        (Rule::Share, Value::Double(n)) if !(0.0..=1.0).contains(n) => Err("must be from 0 to 1".into()),
+        (Rule::Positive, Value::Double(n)) if *n <= 0.0 => Err("must be above 0".into()),
         (Rule::SomeOf(words), Value::List(items)) => some_of(words, items),
         (Rule::AnyOf(words), Value::List(items)) => any_of(words, items),
         (Rule::GzipLevel, Value::Integer(n)) if *n != -1 && !(1..=9).contains(n) => {
-            Err("must be from 1 to 9, or -1 for gzip's default".to_owned())
+            Err("must be from 1 to 9, or -1 for gzip's default".into())
         }
         (Rule::Replicas, Value::List(items)) => replicas(items),
         (Rule::Paths, Value::List(items)) if *items != ["*"] && !items.iter().all(|item| is_plain_path(item)) => {
-            Err("must be *, or a list of absolute paths without wildcards or ..".to_owned())
+            Err("must be *, or a list of absolute paths without wildcards or ..".into())
         }
         (Rule::AddressLimits, Value::Text(text)) if address_limits(text).is_none() => {
-            Err("must be a list of address:number, such as 10.0.0.7:100,::1:5; host names are not resolved".to_owned())
+            Err("must be a list of address:number, such as 10.0.0.7:100,::1:5; host names are not resolved".into())
         }
-        (Rule::NotEmpty, Value::Text(text)) if text.is_empty() => Err("must not be empty".to_owned()),
+        (Rule::NotEmpty, Value::Text(text)) if text.is_empty() => Err("must not be empty".into()),
         (Rule::NotEmpty, Value::List(items)) if items.is_empty() || items.iter().any(String::is_empty) => {
-            Err("must not be empty".to_owned())
+            Err("must not be empty".into())
         }
         (Rule::PositiveOrUnset, Value::Integer(n)) if *n < -1 || *n == 0 => {
-            Err("must be positive, or -1 for none".to_owned())
+            Err("must be positive, or -1 for none".into())
         }
         _ => Ok(()),
     }
@@ -167,30 +168,30 @@ fn is_plain_path(text: &str) -> bool {
     text.starts_with('/') && !text.contains('*') && text.split('/').all(|part| part != "..")
 }
 
-fn replicas(items: &[String]) -> Result<(), String> {
+fn replicas(items: &[String]) -> Result<(), Error> {
     let number = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
     let pair =
         |item: &String| item.split_once(':').is_some_and(|(partition, broker)| number(partition) && number(broker));
     if items == ["*"] || items.iter().all(pair) {
         return Ok(());
     }
-    Err("must be * or a list of partition:broker, such as 0:1,1:1".to_owned())
+    Err("must be * or a list of partition:broker, such as 0:1,1:1".into())
 }
 
-fn some_of(words: &[&str], items: &[String]) -> Result<(), String> {
+fn some_of(words: &[&str], items: &[String]) -> Result<(), Error> {
     if items.is_empty() {
-        return Err(format!("must contain one or more of {}", words.join(", ")));
+        return Err(failure!("must contain one or more of {}", words.join(", ")));
     }
     let mut seen = BTreeSet::new();
     match items.iter().find(|item| !seen.insert(*item)) {
-        Some(item) => Err(format!("{item} is listed twice")),
+        Some(item) => Err(failure!("{item} is listed twice")),
         None => any_of(words, items),
     }
 }
 
-fn any_of(words: &[&str], items: &[String]) -> Result<(), String> {
+fn any_of(words: &[&str], items: &[String]) -> Result<(), Error> {
     match items.iter().find(|item| !words.contains(&item.as_str())) {
-        Some(item) => Err(format!("{item} is not supported: must contain one or more of {}", words.join(", "))),
+        Some(item) => Err(failure!("{item} is not supported: must contain one or more of {}", words.join(", "))),
         None => Ok(()),
     }
 }

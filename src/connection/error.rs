@@ -1,6 +1,7 @@
 //! Errors of the client.
 
 use super::socket::is_distrust;
+use coreline_formats::{Error, ErrorKind};
 use kafka_protocol::messages::ApiKey;
 use std::io;
 
@@ -77,10 +78,14 @@ impl ClientError {
     }
 }
 
-/// Command line tools report errors as text.
-impl From<ClientError> for String {
+impl From<ClientError> for Error {
     fn from(error: ClientError) -> Self {
-        error.to_string()
+        let kind = match &error {
+            ClientError::Version { .. } => ErrorKind::Unsupported,
+            _ if error.is_disconnect() => ErrorKind::Transient,
+            _ => ErrorKind::Other,
+        };
+        Self::new(kind, error.to_string())
     }
 }
 
@@ -111,5 +116,19 @@ mod tests {
         assert_eq!(text(Some((0, 3))), "b:1 supports Fetch in versions 0 to 3, this client supports versions 4 to 17");
         let expected = "b:1 does not support Fetch; if this is a controller listener, connect to a broker listener";
         assert_eq!(text(None), expected);
+    }
+
+    #[test]
+    fn only_a_disconnect_is_transient() {
+        let address = || "b:1".to_owned();
+        let api = ApiKey::Fetch;
+        for (error, kind) in [
+            (ClientError::Connect { address: address(), cause: io::ErrorKind::TimedOut.into() }, ErrorKind::Transient),
+            (ClientError::Version { address: address(), api, theirs: None, ours: (4, 17) }, ErrorKind::Unsupported),
+            (ClientError::Security { address: address(), why: "wrong password".to_owned() }, ErrorKind::Other),
+        ] {
+            let expected = Error::new(kind, error.to_string());
+            assert_eq!(Error::from(error), expected);
+        }
     }
 }

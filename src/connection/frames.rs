@@ -1,6 +1,7 @@
 //! Frames of Kafka's protocol: a size of four bytes, a header, a body.
 
 use bytes::Bytes;
+use coreline_formats::{Error, failure};
 use kafka_protocol::messages::ResponseHeader;
 use kafka_protocol::protocol::{Decodable, HeaderVersion};
 use std::io::{self, Read};
@@ -46,17 +47,17 @@ pub fn read_frame(stream: &mut impl Read) -> io::Result<Bytes> {
 /// Decodes a frame that must be the response to the request of `correlation_id`.
 ///
 /// # Errors
-/// Returns a message if the frame cannot be decoded, or has another correlation id.
+/// Fails if the frame cannot be decoded, or has another correlation id.
 pub fn decode_response<P: Decodable + HeaderVersion>(
     mut frame: Bytes,
     version: i16,
     correlation_id: i32,
-) -> Result<P, String> {
-    let header = ResponseHeader::decode(&mut frame, P::header_version(version)).map_err(|e| e.to_string())?;
+) -> Result<P, Error> {
+    let header = ResponseHeader::decode(&mut frame, P::header_version(version)).map_err(|e| failure!("{e}"))?;
     if header.correlation_id != correlation_id {
-        return Err(format!("expected correlation id {correlation_id}, got {}", header.correlation_id));
+        return Err(failure!("expected correlation id {correlation_id}, got {}", header.correlation_id));
     }
-    P::decode(&mut frame, version).map_err(|e| e.to_string())
+    P::decode(&mut frame, version).map_err(|e| failure!("{e}"))
 }
 
 #[cfg(test)]
@@ -70,7 +71,7 @@ mod tests {
         let frame = Bytes::from_static(&[0, 0, 0, 7, 0, 0, 0, 0, 0, 0]);
         assert!(decode_response::<ApiVersionsResponse>(frame.clone(), 0, 7).is_ok());
         let error = decode_response::<ApiVersionsResponse>(frame, 0, 8).expect_err("another id");
-        assert_eq!(error, "expected correlation id 8, got 7");
+        assert_eq!(error.message(), "expected correlation id 8, got 7");
     }
 
     #[test]

@@ -42,7 +42,7 @@ impl Dialog<'_> {
         decode_response(frame, VERSION, self.correlation_id).map_err(|what| ClientError::Malformed {
             address: self.address.to_owned(),
             api,
-            what,
+            what: what.into_message(),
         })
     }
 }
@@ -75,7 +75,7 @@ impl Socket {
     pub fn log_in(&self, address: &str, options: &ConnectOptions) -> ClientResult<Option<Duration>> {
         let Some(login) = &options.security.login else { return Ok(None) };
         let refused = |why: String| ClientError::Security { address: address.to_owned(), why };
-        let (mut token, mut next) = login.begin(host_of(address)).map_err(refused)?;
+        let (mut token, mut next) = login.begin(host_of(address)).map_err(|why| refused(why.into_message()))?;
         let mut dialog = Dialog { socket: self, address, client_id: &options.client_id, correlation_id: 0 };
         let mechanism = StrBytes::from_string(login.mechanism().to_owned());
         let answer = dialog.ask(ApiKey::SaslHandshake, &SaslHandshakeRequest::default().with_mechanism(mechanism))?;
@@ -95,7 +95,7 @@ impl Socket {
                     answer.error_message.as_ref().map_or("the credentials were rejected", |message| message.as_str());
                 return Err(refused(format!("authentication failed: {why}; {}", login.advice())));
             }
-            match next(&answer.auth_bytes).map_err(refused)? {
+            match next(&answer.auth_bytes).map_err(|why| refused(why.into_message()))? {
                 Some(next) => token = next,
                 None => {
                     let lifetime = u64::try_from(answer.session_lifetime_ms).ok().filter(|ms| *ms > 0);
@@ -112,6 +112,7 @@ mod tests {
     use super::super::{Client, Login, NextToken, Security};
     use super::*;
     use bytes::Bytes;
+    use coreline_formats::Error;
     use kafka_protocol::messages::{ApiVersionsRequest, SaslAuthenticateResponse, SaslHandshakeResponse};
     use kafka_protocol::protocol::Encodable;
     use std::net::TcpListener;
@@ -127,11 +128,11 @@ mod tests {
             "TEST"
         }
 
-        fn begin(&self, _host: &str) -> Result<(Vec<u8>, NextToken), String> {
+        fn begin(&self, _host: &str) -> Result<(Vec<u8>, NextToken), Error> {
             let next = |answer: &[u8]| match answer {
                 b"more" => Ok(Some(b"second".to_vec())),
                 b"done" => Ok(None),
-                _ => Err("this is another server".to_owned()),
+                _ => Err(Error::from("this is another server")),
             };
             Ok((b"first".to_vec(), Box::new(next)))
         }

@@ -131,7 +131,7 @@ impl Client {
             None => (0, self.version_of::<ProduceRequest>()?.min(PRODUCE_VERSION)),
         };
         let batch = encode_with_attributes(records, compression, sequence, attributes)
-            .map_err(|what| ClientError::Encode { api: ApiKey::Produce, what })?;
+            .map_err(|what| ClientError::Encode { api: ApiKey::Produce, what: what.into_message() })?;
         let request = produce_request(acks, [(topic, [(partition, batch)])]).with_transactional_id(transaction);
         if acks == 0 {
             self.send_only(&request, version)?;

@@ -1,6 +1,7 @@
 //! What makes connections secure. The caller decides whom to trust and how to log in: this package reads no files, and
 //! knows no passwords.
 
+use coreline_formats::Error;
 use std::fmt;
 use std::sync::Arc;
 
@@ -29,7 +30,7 @@ impl fmt::Debug for Tls {
 }
 
 /// Takes the server's answer to a token. Returns the next token; `None` if the login is complete.
-pub type NextToken = Box<dyn FnMut(&[u8]) -> Result<Option<Vec<u8>>, String>>;
+pub type NextToken = Box<dyn FnMut(&[u8]) -> Result<Option<Vec<u8>>, Error>>;
 
 /// Makes the tokens with which the client logs in.
 pub trait Login: fmt::Debug + Send + Sync {
@@ -45,5 +46,5 @@ pub trait Login: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     /// Says why the client cannot log in.
-    fn begin(&self, host: &str) -> Result<(Vec<u8>, NextToken), String>;
+    fn begin(&self, host: &str) -> Result<(Vec<u8>, NextToken), Error>;
 }

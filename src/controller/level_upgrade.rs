@@ -4,6 +4,7 @@ use super::node::Node;
 use super::submit::Submitter;
 use coreline_cluster::controller::required_levels::{self, Blocker, RELEASE};
 use coreline_cluster::controller::{ClusterImage, Command, Outcome};
+use coreline_formats::Error;
 use futures_util::future::select;
 use std::pin::pin;
 use std::time::Duration;
@@ -62,7 +63,7 @@ fn blockers(node: &Node, image: &ClusterImage) -> Vec<Blocker> {
     blockers
 }
 
-async fn request(node: &Node, submitter: &Submitter) -> Result<(), String> {
+async fn request(node: &Node, submitter: &Submitter) -> Result<(), Error> {
     let updates = required_levels::updates(&node.image());
     let levels = Vec::from_iter(updates.iter().map(|update| format!("{}={}", update.name, update.level))).join(", ");
     let command = Command::UpdateFeatures { controller: node.node_id(), updates, validate_only: false };
@@ -71,8 +72,8 @@ async fn request(node: &Node, submitter: &Submitter) -> Result<(), String> {
             tracing::info!("raised the feature levels to those of {RELEASE}, which this version requires: {levels}");
             Ok(())
         }
-        Ok(Outcome::Features(Ok(()))) => Err("this node has not received the new metadata yet".to_owned()),
-        Ok(Outcome::Features(Err(error))) | Err(error) => Err(error.message),
+        Ok(Outcome::Features(Ok(()))) => Err("this node has not received the new metadata yet".into()),
+        Ok(Outcome::Features(Err(error))) | Err(error) => Err(error.message.into()),
         Ok(other) => unreachable!("expected the outcome of an update of features, got {other:?}"),
     }
 }

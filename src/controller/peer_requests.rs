@@ -9,13 +9,14 @@ use coreline_cluster::controller::{Command, CommandError};
 use coreline_config::policy::Settings;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
+use coreline_formats::{Error, failure};
 use raft::eraftpb::Message;
 use std::time::Duration;
 
 impl Controller {
     /// Returns the answer in one piece.
     #[cfg(test)]
-    pub(crate) async fn answer(&self, message: Bytes) -> Result<Bytes, String> {
+    pub(crate) async fn answer(&self, message: Bytes) -> Result<Bytes, Error> {
         Ok(self.answer_in_parts(message).await?.concat().into())
     }
 
@@ -24,11 +25,11 @@ impl Controller {
     ///
     /// # Errors
     /// The message cannot be read. The connection should be closed.
-    pub async fn answer_in_parts(&self, message: Bytes) -> Result<[Bytes; 2], String> {
+    pub async fn answer_in_parts(&self, message: Bytes) -> Result<[Bytes; 2], Error> {
         let (request, attachments) = match node_messages::decode::<NodeRequest>(message) {
             Ok(decoded) => decoded,
             Err(error) if error.newer => return Ok(node_messages::encode_in_parts(&self.refuse_unknown(), None)),
-            Err(error) => return Err(error.to_string()),
+            Err(error) => return Err(failure!("{error}")),
         };
         let (ours, theirs) = (self.node.directory.cluster_id(), request.cluster_id());
         if ours != theirs && !matches!(request, NodeRequest::Join { .. }) {

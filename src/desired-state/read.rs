@@ -5,6 +5,7 @@ use crate::state::{
     File, Item, Members, Prefixes, Problem, Quotas, Settings, Topic, is_internal, is_secret, is_transient,
 };
 use crate::yaml::{self, Entry, Node, Value};
+use coreline_formats::Error;
 use coreline_formats::protocol::topic_name;
 use coreline_security::acl_binding::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind, WILDCARD};
 use coreline_security::acl_hosts::{address, check_host};
@@ -32,9 +33,9 @@ const TEXT_BYTES_MAX: usize = i16::MAX as usize;
 #[derive(Clone, Copy, Debug)]
 pub struct Units {
     /// For the settings of topics and brokers.
-    pub setting: fn(&str, &str) -> Result<String, String>,
+    pub setting: fn(&str, &str) -> Result<String, Error>,
     /// For quotas.
-    pub quota: fn(&str, &str) -> Result<f64, String>,
+    pub quota: fn(&str, &str) -> Result<f64, Error>,
 }
 
 struct Reader {
@@ -228,7 +229,7 @@ impl Reader {
         let members = roles.entry(entry.key.clone()).or_default();
         for user in entry.list()? {
             let name = text(user)?.trim_start_matches("User:");
-            check_membership(&entry.key, name).map_err(|why| Problem::at(user.line, why))?;
+            check_membership(&entry.key, name).map_err(|why| Problem::at(user.line, why.into_message()))?;
             members.insert(name.to_owned());
         }
         self.lines.insert(Item::Role(entry.key.clone()), entry.line);

@@ -4,6 +4,7 @@ use coreline_config::backup::RESTORING_FROM;
 use coreline_config::{Kind, Rule, broker_key, is_password, parse_value, topic_key};
 use coreline_formats::internal_topics::InternalKind;
 use coreline_formats::log::schema_ids;
+use coreline_formats::{Error, failure};
 use coreline_security::Acl;
 use coreline_security::acl_binding::ResourceKind;
 use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
@@ -52,9 +53,9 @@ impl Prefixes {
     ///
     /// # Errors
     /// It has a wildcard.
-    pub fn check(prefix: &str) -> Result<String, String> {
+    pub fn check(prefix: &str) -> Result<String, Error> {
         match prefix.split_once('*') {
-            Some((before, _)) => Err(format!("the prefix {prefix:?} is not a pattern: write {before:?}")),
+            Some((before, _)) => Err(failure!("the prefix {prefix:?} is not a pattern: write {before:?}")),
             None => Ok(prefix.to_owned()),
         }
     }

@@ -12,10 +12,8 @@ use proptest::prelude::*;
 use std::collections::BTreeSet;
 
 const SHOP: &str = include_str!("testdata/shop.yaml");
-const UNITS: Units = Units {
-    setting: |_, value| Ok(value.to_owned()),
-    quota: |_, value| value.parse().map_err(|_| "no number".to_owned()),
-};
+const UNITS: Units =
+    Units { setting: |_, value| Ok(value.to_owned()), quota: |_, value| value.parse().map_err(|_| "no number".into()) };
 
 fn file(text: &str) -> File {
     read(text, UNITS).unwrap_or_else(|problems| panic!("{problems:?}\n{text}"))

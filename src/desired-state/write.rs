@@ -3,6 +3,7 @@
 use crate::read::{PREFIX, RESOURCES};
 use crate::state::{Prefixes, Quotas, Settings, State, Topic};
 use crate::yaml::{self, Node, Value};
+use coreline_formats::Error;
 use coreline_security::Acl;
 use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind, WILDCARD};
 use coreline_security::quota::EntityPart;
@@ -38,7 +39,7 @@ pub fn to_yaml(state: &State, prefixes: &Prefixes) -> String {
 ///
 /// # Errors
 /// It is too large to be read again.
-pub fn to_json(state: &State, prefixes: &Prefixes) -> Result<serde_json::Value, String> {
+pub fn to_json(state: &State, prefixes: &Prefixes) -> Result<serde_json::Value, Error> {
     fn convert(node: &Node) -> serde_json::Value {
         match &node.value {
             Value::Null => serde_json::Value::Null,
@@ -50,7 +51,7 @@ pub fn to_json(state: &State, prefixes: &Prefixes) -> Result<serde_json::Value, 
             Value::Map(entries) => entries.iter().map(|entry| (entry.key.clone(), convert(&entry.node))).collect(),
         }
     }
-    yaml::parse(&to_yaml(state, prefixes)).map(|root| convert(&root)).map_err(|problem| problem.message)
+    yaml::parse(&to_yaml(state, prefixes)).map(|root| convert(&root)).map_err(|problem| problem.message.into())
 }
 
 /// Returns a heading with its indented body.

@@ -2,6 +2,7 @@
 
 use coreline_cluster::controller::mirrors::SourceAccess;
 use coreline_config::{BrokerConfig, Endpoint};
+use coreline_formats::{Error, failure};
 use coreline_security::SecurityProtocol;
 use coreline_security::keyring::{KeyId, Keyring, Place};
 use coreline_security::settings::{ClientSecurity, TlsSettings, TokenSource};
@@ -13,13 +14,12 @@ const SECURITY_BYTES_MAX: usize = 256 << 10;
 ///
 /// # Errors
 /// Names a setting that cannot be decrypted, and says what to do.
-pub(crate) fn decrypt(stored: &SourceAccess, keys: &Keyring) -> Result<SourceAccess, String> {
+pub(crate) fn decrypt(stored: &SourceAccess, keys: &Keyring) -> Result<SourceAccess, Error> {
     let mut access = stored.clone();
     for (key, value) in &mut access.security {
         if KeyId::of(value.expose()) == Some(KeyId::LEFT_OUT) {
             return Err("the backup has left out the credentials of the source, because they were not encrypted; set them again \
-                        with --from and --source-config"
-                .to_owned());
+                        with --from and --source-config".into());
         }
         let plain = keys.decrypt(&Place::of_mirror(&stored.bootstrap, key), value.expose());
         *value = plain.map_err(|error| format!("{key} of the source: {error}"))?;
@@ -40,14 +40,14 @@ pub fn tls_of_source(config: &BrokerConfig, stored: &SourceAccess) -> Option<Tls
 ///
 /// # Errors
 /// Says what is wrong, without any value of a security setting.
-pub(crate) fn read(access: &SourceAccess) -> Result<(Vec<Endpoint>, ClientSecurity), String> {
+pub(crate) fn read(access: &SourceAccess) -> Result<(Vec<Endpoint>, ClientSecurity), Error> {
     let endpoint = |text: &str| {
         let parsed = Endpoint::parse(text.trim()).filter(|endpoint| !endpoint.host.is_empty() && endpoint.port > 0);
         parsed.ok_or_else(|| format!("expected HOST:PORT as the address of the source, found '{text}'"))
     };
     let endpoints = access.bootstrap.split(',').map(endpoint).collect::<Result<_, _>>()?;
     if access.security.iter().map(|(key, value)| key.len() + value.expose().len()).sum::<usize>() > SECURITY_BYTES_MAX {
-        return Err(format!("the security settings of a source may have at most {} KiB", SECURITY_BYTES_MAX >> 10));
+        return Err(failure!("the security settings of a source may have at most {} KiB", SECURITY_BYTES_MAX >> 10));
     }
     let find = |key: &str| match access.security.get(key) {
         Some(value) => Some(String::from_utf8_lossy(value.expose()).into_owned()),
@@ -64,8 +64,9 @@ pub(crate) fn read(access: &SourceAccess) -> Result<(Vec<Endpoint>, ClientSecuri
     let tokens = security.login.as_ref().and_then(|login| login.tokens.as_ref());
     if tokens.is_some_and(|tokens| matches!(tokens.source, TokenSource::File(_))) {
         // Otherwise a client could make the brokers send one of their files to an address of its choice.
-        return Err("sasl.oauthbearer.token.endpoint.url: a mirror does not read tokens from files; use an https URL"
-            .to_owned());
+        return Err(
+            "sasl.oauthbearer.token.endpoint.url: a mirror does not read tokens from files; use an https URL".into()
+        );
     }
     Ok((endpoints, security))
 }

@@ -11,6 +11,7 @@ use coreline_cluster::controller::mirrors::applications::{Application, EVERYONE,
 use coreline_cluster::controller::mirrors::{Copied, Link, LinkState, MirroredTopic, TopicState};
 use coreline_config::share_keys::DEAD_LETTER_TOPIC;
 use coreline_formats::log::schema_ids::is_registry_topic;
+use coreline_formats::{Error, failure};
 use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind, WILDCARD};
 use coreline_security::quota::EntityPart;
 use coreline_security::{Acl, Principal};
@@ -25,7 +26,7 @@ pub(crate) struct GroupFacts {
     /// True if it has members.
     pub has_members: bool,
     /// Why its offsets are unknown, or not final.
-    pub failure: Option<String>,
+    pub failure: Option<Error>,
 }
 
 /// The topics and groups of a source.
@@ -102,11 +103,11 @@ impl Move {
         (name, link): (&str, &Link),
         topics: &[String],
         named: Application,
-    ) -> Result<Option<Self>, String> {
+    ) -> Result<Option<Self>, Error> {
         let Application { groups, users, client_ids, transactional_ids, .. } = named;
         if groups.iter().chain(&users).chain(&transactional_ids).any(|name| ["", WILDCARD, EVERYONE].contains(&&**name))
         {
-            return Err("Expected the name of one group, user or transactional id, found '*' or nothing.".to_owned());
+            return Err("Expected the name of one group, user or transactional id, found '*' or nothing.".into());
         }
         let (topics, users) = (topics.iter().cloned().collect(), users.iter().map(|user| principal(user)).collect());
         let mut named = Application { topics, groups, users, client_ids, transactional_ids, ..Application::default() };
@@ -124,7 +125,7 @@ impl Move {
         }
         let selection = Selection::of(link)?;
         if let Some(group) = waiting.iter().find(|group| !link.extras.groups || !selection.has_group(group)) {
-            return Err(format!(
+            return Err(failure!(
                 "Mirror '{name}' does not copy the offsets of group {group}. See `coreline mirror describe`."
             ));
         }
@@ -151,7 +152,7 @@ impl Move {
     }
 
     /// Checks that the promotion of a whole mirror does not end the copying of ACLs for the topics of another one.
-    pub(crate) fn check_whole(image: &ClusterImage, (name, link): (&str, &Link)) -> Result<(), String> {
+    pub(crate) fn check_whole(image: &ClusterImage, (name, link): (&str, &Link)) -> Result<(), Error> {
         let all = image.mirrors.links.iter().filter(|(_, it)| it.source_cluster_id == link.source_cluster_id);
         let others =
             Vec::from_iter(all.clone().filter(|(other, it)| *other != name && it.state != LinkState::Promoted));
@@ -160,7 +161,7 @@ impl Move {
         let has_acls = link.extras.acls && copies.any(|copied| matches!(copied, Copied::Acl(_)));
         let is_last = link.state != LinkState::Promoted && others.iter().all(|(_, other)| !other.extras.acls);
         match others.first().filter(|_| has_acls && is_last) {
-            Some((other, _)) => Err(format!(
+            Some((other, _)) => Err(failure!(
                 "Mirror '{other}' copies no ACLs, so revocations on its topics would no longer arrive. Promote it first, move \
                  single applications with --topic and --group, or use --ignore-warnings."
             )),
@@ -245,15 +246,15 @@ impl Move {
         link: &str,
         around: &Surroundings,
         is_strict: bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         // The group of a Connect cluster has no offsets, so it expires soon after its workers have stopped.
         let has_acl =
             |id: &str| image.security.acls.iter().any(|acl| acl.resource == ResourceKind::Group && acl.name == id);
         if let Some(group) = self.waiting.iter().find(|id| !around.groups.contains_key(*id) && !has_acl(id)) {
-            return Err(format!("The source has no group '{group}'."));
+            return Err(failure!("The source has no group '{group}'."));
         }
         if let Some(why) = self.stuck_letters(image, link, around).filter(|_| is_strict) {
-            return Err(format!("{why}. Correct that, or use --ignore-warnings to move without it."));
+            return Err(failure!("{why}. Correct that, or use --ignore-warnings to move without it."));
         }
         let internal = around.internal_topics(&self.waiting);
         for topic in self.needs(around).difference(&self.own_topics).filter(|_| is_strict) {
@@ -271,7 +272,7 @@ impl Move {
                     }
                     Some(_) => continue,
                 };
-            return Err(format!(
+            return Err(failure!(
                 "The application uses topic {topic}, which {why}. Correct that, or use --ignore-warnings to move without its \
                  records and offsets."
             ));
@@ -283,7 +284,7 @@ impl Move {
     ///
     /// # Errors
     /// One has neither an ACL nor a quota.
-    pub(crate) fn check_names(&self, image: &ClusterImage, link: &Link) -> Result<(), String> {
+    pub(crate) fn check_names(&self, image: &ClusterImage, link: &Link) -> Result<(), Error> {
         let mut known = Application::default();
         image.mirrors.applications_from(&link.source_cluster_id).for_each(|(_, moved)| known.merge(moved));
         for acl in image.security.acls.iter() {
@@ -305,7 +306,7 @@ impl Move {
             ("--transactional-id", &self.named.transactional_ids, &known.transactional_ids),
         ];
         match lists.into_iter().find_map(|(flag, named, known)| Some((flag, named.difference(known).next()?))) {
-            Some((flag, name)) => Err(format!("No ACL or quota is about '{name}'. Correct {flag}, or leave it out.")),
+            Some((flag, name)) => Err(failure!("No ACL or quota is about '{name}'. Correct {flag}, or leave it out.")),
             None => Ok(()),
         }
     }

@@ -11,6 +11,7 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::commands::SourceSecurity;
 use coreline_cluster::controller::mirrors::applications::first_name;
 use coreline_cluster::controller::mirrors::{Copied, LinkState, left_behind, moved_from};
+use coreline_formats::{Error, failure};
 use coreline_security::Acl;
 use coreline_security::acl_binding::{PatternKind, Permission, ResourceKind};
 use serde::{Deserialize, Serialize};
@@ -61,11 +62,11 @@ impl Copies {
     ///
     /// # Errors
     /// The bytes are invalid.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Error> {
         if bytes.is_empty() {
             return Ok(Self::default());
         }
-        serde_json::from_slice(bytes).map_err(|error| format!("cannot read which ACLs the source has copied: {error}"))
+        serde_json::from_slice(bytes).map_err(|error| failure!("cannot read which ACLs the source has copied: {error}"))
     }
 
     /// Adds it to what was read from the source.

@@ -3,6 +3,7 @@
 use coreline_cluster::controller::mirrors::LinkChange;
 use coreline_cluster::controller::mirrors::applications::Application;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, Appended};
+use coreline_formats::{Error, failure};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -43,13 +44,13 @@ impl Options {
     ///
     /// # Errors
     /// They are too large, or invalid.
-    pub fn of(request: &AlterMirrorRequest) -> Result<Self, String> {
+    pub fn of(request: &AlterMirrorRequest) -> Result<Self, Error> {
         match &request.options.0[..] {
             [] => Ok(Self::default()),
             bytes if bytes.len() > BYTES_MAX => {
-                Err(format!("The names and patterns of one command may have at most {} KiB.", BYTES_MAX >> 10))
+                Err(failure!("The names and patterns of one command may have at most {} KiB.", BYTES_MAX >> 10))
             }
-            bytes => serde_json::from_slice(bytes).map_err(|error| format!("cannot read the options: {error}")),
+            bytes => serde_json::from_slice(bytes).map_err(|error| failure!("cannot read the options: {error}")),
         }
     }
 

@@ -1,6 +1,7 @@
 //! Reads the topics, settings, ACLs and quotas in the responses of a source.
 
 use coreline_config::{Endpoint, validate_topic};
+use coreline_formats::{Error, failure};
 use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind};
 use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
 use coreline_security::{Acl, Principal, acl_matching};
@@ -173,7 +174,7 @@ impl Settings {
 ///
 /// # Errors
 /// One cannot be expressed here. None may be copied then, because it could be the one that denies what others allow.
-pub(crate) fn read_acls(response: &DescribeAclsResponse) -> Result<BTreeSet<Acl>, String> {
+pub(crate) fn read_acls(response: &DescribeAclsResponse) -> Result<BTreeSet<Acl>, Error> {
     let all = response.resources.iter().flat_map(|resource| resource.acls.iter().map(move |entry| (resource, entry)));
     all.map(|(resource, entry)| {
         let acl = || {
@@ -187,7 +188,7 @@ pub(crate) fn read_acls(response: &DescribeAclsResponse) -> Result<BTreeSet<Acl>
                 permission: Permission::from_code(entry.permission_type)?,
             })
         };
-        acl().ok_or_else(|| format!("an ACL of {} on {} is not supported", entry.principal, resource.resource_name))
+        acl().ok_or_else(|| failure!("an ACL of {} on {} is not supported", entry.principal, resource.resource_name))
     })
     .collect()
 }

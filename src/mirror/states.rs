@@ -18,6 +18,7 @@ use crate::topic_selection::Selection;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::applications::{Moved, WholePromotions};
 use coreline_cluster::controller::mirrors::{Copied, Link, LinkState, MirroredTopic, TopicState};
+use coreline_formats::Error;
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_security::Acl;
 use coreline_security::acl_binding::{PatternKind, Permission, ResourceKind};
@@ -159,7 +160,7 @@ pub(crate) struct States<'a> {
 
 impl<'a> States<'a> {
     /// `link` need not exist yet, but must have the id of its source.
-    pub(crate) fn new(image: &'a ClusterImage, link: &'a Link) -> Result<Self, String> {
+    pub(crate) fn new(image: &'a ClusterImage, link: &'a Link) -> Result<Self, Error> {
         let (source, mut links, mut copies) =
             (&link.source_cluster_id, vec![(link, Selection::of(link)?)], BTreeMap::new());
         let mut positions = BTreeMap::new();

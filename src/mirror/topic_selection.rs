@@ -7,6 +7,7 @@ use coreline_cluster::controller::mirrors::schemas::{local_logs, may_continue, o
 use coreline_cluster::controller::mirrors::{Link, TopicState};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_config::tiering;
+use coreline_formats::Error;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::local_schema_logs::is_local_log;
 use coreline_formats::log::schema_ids;
@@ -26,7 +27,7 @@ pub(crate) const CREATED_AGAIN: &str = "the topic was deleted and created again 
 struct Filter(Option<Pattern>, Option<Pattern>);
 
 impl Filter {
-    fn new(what: &str, include: &str, exclude: &str) -> Result<Self, String> {
+    fn new(what: &str, include: &str, exclude: &str) -> Result<Self, Error> {
         let compile = |text: &str| (!text.is_empty()).then(|| Pattern::new(text)).transpose();
         let explain = |error| format!("expected a regular expression for the {what}: {error}");
         Ok(Self(compile(include).map_err(explain)?, compile(exclude).map_err(explain)?))
@@ -53,7 +54,7 @@ impl Selection {
     ///
     /// # Errors
     /// One is no regular expression, or too large.
-    pub fn of(link: &Link) -> Result<Self, String> {
+    pub fn of(link: &Link) -> Result<Self, Error> {
         let (pattern, filters) = (Pattern::stored(&link.topics), &link.filters);
         let pattern = pattern.map_err(|error| format!("expected a regular expression for the topics: {error}"))?;
         Ok(Self {

@@ -8,6 +8,7 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_config::BrokerConfig;
 use coreline_formats::ids::{BrokerId, Offset, PartitionId};
 use coreline_formats::log::journal::salvage::{LogEnd, decode_log_ends, encode_log_ends};
+use coreline_formats::{Error, failure};
 use coreline_io::{IoErrorKind, Runtime, TaskGroup};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -33,7 +34,7 @@ struct List {
     /// True while a task writes the file until it is up to date.
     has_writer: bool,
     /// Why the last write has failed, if it has.
-    failure: Option<String>,
+    failure: Option<Error>,
 }
 
 impl FirstCopies {
@@ -56,7 +57,7 @@ impl FirstCopies {
         image: &ClusterImage,
         id: PartitionId,
         end: Offset,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         if end != Offset(0) || !self.is_behind(image, id) {
             return Ok(());
         }
@@ -114,13 +115,13 @@ impl FirstCopies {
     }
 
     /// Writes the file if the list has changed. The caller holds its lock, so one write serves all callers that wait for that.
-    async fn save(&self, rt: &Runtime) -> Result<(), String> {
+    async fn save(&self, rt: &Runtime) -> Result<(), Error> {
         if !std::mem::take(&mut self.list().is_unsaved) {
             return Ok(());
         }
         let file = encode_log_ends(&self.list().ids.iter().map(|id| (*id, LogEnd::default())).collect());
         let written = rt.write_large_file_atomic(&self.config.data_dir.join(FILE), file.into()).await;
-        let written = written.map_err(|error| format!("the list of first copies cannot be saved: {error}"));
+        let written = written.map_err(|error| failure!("the list of first copies cannot be saved: {error}"));
         let mut list = self.list();
         list.is_unsaved |= written.is_err();
         list.failure = written.clone().err();

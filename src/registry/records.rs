@@ -3,6 +3,7 @@
 
 use super::schema::{Compatibility, Mode, Reference, SchemaId, SchemaType};
 use super::subject;
+use coreline_formats::{Error, failure};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
@@ -121,8 +122,9 @@ pub(super) fn turn_of(key: &[u8]) -> u32 {
 
 impl Key {
     /// Reads a key. Returns `None` for an unknown type. The error says what is not understood.
-    pub(super) fn parse(bytes: &[u8]) -> Result<Option<Self>, String> {
-        let invalid = |why: &dyn fmt::Display| format!("invalid key {}: {why}", shown(&String::from_utf8_lossy(bytes)));
+    pub(super) fn parse(bytes: &[u8]) -> Result<Option<Self>, Error> {
+        let invalid =
+            |why: &dyn fmt::Display| failure!("invalid key {}: {why}", shown(&String::from_utf8_lossy(bytes)));
         let fields: KeyFields<'_> = serde_json::from_slice(bytes).map_err(|error| invalid(&error))?;
         let subject: Arc<str> =
             subject::qualify(subject::DEFAULT, fields.subject.as_deref().unwrap_or_default()).into();
@@ -368,13 +370,13 @@ pub(super) const SCHEMA_BYTES_MAX: usize = 1_000_000;
 const TREE_BYTES_MAX: usize = 64 << 20;
 
 /// Reads a value.
-pub(super) fn parse_value<T: DeserializeOwned>(value: &[u8]) -> Result<T, String> {
+pub(super) fn parse_value<T: DeserializeOwned>(value: &[u8]) -> Result<T, Error> {
     // Whoever may write to the topic can store any record, and every node reads it at each startup. What the registry of
     // any version has accepted must still be read.
     if value.len() > SCHEMA_BYTES_MAX && crate::tree_size::exceeds(value, TREE_BYTES_MAX) {
-        return Err(format!("invalid value: its JSON would take more than {} MiB of memory", TREE_BYTES_MAX >> 20));
+        return Err(failure!("invalid value: its JSON would take more than {} MiB of memory", TREE_BYTES_MAX >> 20));
     }
-    serde_json::from_slice(value).map_err(|error| format!("invalid value: {error}"))
+    serde_json::from_slice(value).map_err(|error| failure!("invalid value: {error}"))
 }
 
 /// Returns a record with a value.
@@ -395,6 +397,6 @@ mod tests {
         let parse =
             |objects| parse_value::<HighestId>(format!(r#"{{"id":1,"x":[{}0]}}"#, "{},".repeat(objects)).as_bytes());
         assert_eq!(parse(333_000), Ok(HighestId { id: SchemaId(1) }), "an earlier version may have written it");
-        assert!(parse(334_000).is_err_and(|why| why.contains("64 MiB")));
+        assert!(parse(334_000).is_err_and(|why| why.message().contains("64 MiB")));
     }
 }

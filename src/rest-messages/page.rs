@@ -6,6 +6,7 @@ use crate::record::{Format, write_base64};
 use coreline_formats::log::batch::{BatchError, Record, RecordBatchHeader, check_crc, for_each_record, varint};
 use coreline_formats::log::fetched_batches::FetchedBatch;
 use coreline_formats::log::schema_ids::id_headers;
+use coreline_formats::{Error, failure};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
@@ -206,7 +207,7 @@ impl Page {
         write_integer(out, record.timestamp);
         let start = out.len();
         let written = write_data(out, record, self.format, decode)
-            .and_then(|()| write_headers(out, record).map_err(Undecoded::Invalid));
+            .and_then(|()| write_headers(out, record).map_err(|why| Undecoded::Invalid(why.into_message())));
         if let Err(error) = written {
             let Undecoded::Invalid(error) = error else { return Err(error) };
             out.truncate(start);
@@ -262,9 +263,9 @@ fn with_schema_id<'a>(record: &Record<'_>, name: &str, bytes: &'a [u8]) -> Cow<'
 }
 
 /// Appends the headers, or nothing if it fails.
-fn write_headers(out: &mut Vec<u8>, record: &Record<'_>) -> Result<(), String> {
+fn write_headers(out: &mut Vec<u8>, record: &Record<'_>) -> Result<(), Error> {
     if varint(&mut { record.headers }).is_ok_and(|count| count > HEADERS_MAX) {
-        return Err(format!("the record has more than {HEADERS_MAX} headers"));
+        return Err(failure!("the record has more than {HEADERS_MAX} headers"));
     }
     let headers = record.header_fields().map_err(|error| error.to_string())?;
     out.extend_from_slice(b",\"headers\":[");

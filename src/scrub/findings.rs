@@ -2,6 +2,7 @@
 
 use crate::checkpoint::Checkpoint;
 use crate::replicas::{is_offline, verify};
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
 use coreline_io::Monotonic;
@@ -64,7 +65,7 @@ impl Findings {
     }
 
     /// Verifies one piece. A replica that has left this broker looks empty.
-    pub(crate) async fn piece(&self, id: PartitionId, from: VerifyFrom) -> Result<Verified, String> {
+    pub(crate) async fn piece(&self, id: PartitionId, from: VerifyFrom) -> Result<Verified, Error> {
         let mut attempts = 0;
         while self
             .shard
@@ -75,7 +76,7 @@ impl Findings {
             match verify(&self.shard, id, from).await {
                 Ok(piece) => return Ok(piece),
                 Err(error) if error.code == ErrorCode::KafkaStorageError || attempts == ATTEMPTS => {
-                    return Err(error.message);
+                    return Err(error.message.into());
                 }
                 Err(_) => self.shard.runtime.sleep(RETRY).await,
             }
@@ -88,7 +89,7 @@ impl Findings {
         &self,
         (id, offset): (PartitionId, i64),
         mut goes_on: impl AsyncFnMut(VerifyFrom, &Verified) -> bool,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, Error> {
         let (mut from, mut end) = (VerifyFrom::segment_of(offset), i64::MAX);
         while from.offset < end {
             let piece = self.piece(id, from).await?;

@@ -13,6 +13,7 @@ use crate::findings::{Finding, Findings};
 use crate::replicas::report_corruption;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::protocol::scrub::{ScrubRequest, VERSION};
+use coreline_formats::{Error, failure};
 use coreline_node::Shard;
 use futures_util::future::try_join_all;
 use std::time::Duration;
@@ -66,7 +67,7 @@ async fn follow_up(findings: &Findings, id: PartitionId, finding: &Finding) {
 }
 
 /// Fails with the next step unless it is this replica's turn.
-async fn may_replace(shard: &Shard, id: PartitionId, verifies: bool) -> Result<(), String> {
+async fn may_replace(shard: &Shard, id: PartitionId, verifies: bool) -> Result<(), Error> {
     let (image, me) = (shard.image(), shard.node_id());
     let found = image.topic_by_id(id.topic).zip(image.partition(id).filter(|partition| partition.all_in_sync()));
     let (topic, partition) = found.ok_or("it is fetched again once all replicas are in sync")?;
@@ -75,14 +76,14 @@ async fn may_replace(shard: &Shard, id: PartitionId, verifies: bool) -> Result<(
     decide(me, partition.leader, &try_join_all(others.map(|other| is_whole(shard, *other, request.clone()))).await?)
 }
 
-async fn is_whole(shard: &Shard, broker: BrokerId, mut request: ScrubRequest) -> Result<(BrokerId, bool), String> {
+async fn is_whole(shard: &Shard, broker: BrokerId, mut request: ScrubRequest) -> Result<(BrokerId, bool), Error> {
     let (waits, mut epoch) = (request.begin, None);
     loop {
         let response = shard.call_broker(broker, VERSION, &request, TIMEOUT).await.ok();
         let response =
             response.filter(|told| told.replicas == 1 && *epoch.get_or_insert(told.broker_epoch) == told.broker_epoch);
         let response = response.ok_or_else(|| {
-            format!("broker {broker} must first verify its replica: check that it runs 0.5.0 or later")
+            failure!("broker {broker} must first verify its replica: check that it runs 0.5.0 or later")
         })?;
         if !waits || response.pending == 0 {
             return Ok((broker, response.findings.is_empty()));
@@ -93,7 +94,7 @@ async fn is_whole(shard: &Shard, broker: BrokerId, mut request: ScrubRequest) ->
 }
 
 /// `others` says for each other replica whether it is whole.
-fn decide(me: BrokerId, leader: BrokerId, others: &[(BrokerId, bool)]) -> Result<(), String> {
+fn decide(me: BrokerId, leader: BrokerId, others: &[(BrokerId, bool)]) -> Result<(), Error> {
     let those =
         |wanted: bool| others.iter().filter(move |(_, is_whole)| *is_whole == wanted).map(|(broker, _)| *broker);
     let whole = those(true).next().ok_or(
@@ -101,10 +102,10 @@ fn decide(me: BrokerId, leader: BrokerId, others: &[(BrokerId, bool)]) -> Result
          delete-records`",
     )?;
     match those(false).min() {
-        Some(_) if !those(true).any(|broker| broker == leader) => Err(format!(
+        Some(_) if !those(true).any(|broker| broker == leader) => Err(failure!(
             "several replicas are corrupt, including the leader: let broker {whole} lead, whose replica is whole"
         )),
-        Some(first) if first < me => Err(format!("it is fetched again after the corrupt replica on broker {first}")),
+        Some(first) if first < me => Err(failure!("it is fetched again after the corrupt replica on broker {first}")),
         _ => Ok(()),
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::acl_binding::WILDCARD;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use coreline_formats::{Error, failure};
 
 /// Reads an address as Java or Rust print it. Both may write the same IPv6 address in different ways.
 pub fn address(text: &str) -> Option<IpAddr> {
@@ -14,13 +15,13 @@ pub fn address(text: &str) -> Option<IpAddr> {
 ///
 /// # Errors
 /// The host is empty, or has a slash and is no range. The message begins like Kafka's.
-pub fn check_host(host: &str) -> Result<(), String> {
+pub fn check_host(host: &str) -> Result<(), Error> {
     if host.is_empty() {
-        return Err("Host pattern cannot be null or empty".to_owned());
+        return Err("Host pattern cannot be null or empty".into());
     }
     if host.contains('/') && !matches!(Hosts::parse(host), Hosts::Range(..)) {
         let expected = "an IP address and a prefix length of at most 32 (IPv4) or 128 (IPv6), such as 10.0.0.0/8";
-        return Err(format!(
+        return Err(failure!(
             "Invalid CIDR notation '{}': expected {expected}",
             host.chars().take(100).collect::<String>()
         ));

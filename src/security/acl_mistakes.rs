@@ -4,6 +4,7 @@ use crate::acl_binding::{PatternKind, ResourceKind, WILDCARD};
 use crate::acl_hosts::Hosts;
 use crate::{Acl, Principal};
 use coreline_formats::protocol::topic_name::{self, TopicNameError};
+use coreline_formats::{Error, failure};
 
 /// Begins the names by which ACLs for topics stand for subjects of the schema registry.
 const SUBJECT_PREFIX: &str = "_schemas:";
@@ -12,7 +13,7 @@ const SUBJECT_PREFIX: &str = "_schemas:";
 ///
 /// # Errors
 /// Says why it cannot, and what to write instead.
-pub fn check(acl: &Acl) -> Result<(), String> {
+pub fn check(acl: &Acl) -> Result<(), Error> {
     let is_no_address = Hosts::parse(&acl.host) == Hosts::One(None);
     let of_host = || "host names are not resolved; write an IP address, a range such as 10.0.0.0/8, or *".to_owned();
     let Some(why) = of_principal(&acl.principal).or_else(|| of_name(acl)).or_else(|| is_no_address.then(of_host))
@@ -20,7 +21,7 @@ pub fn check(acl: &Acl) -> Result<(), String> {
         return Ok(());
     };
     let (resource, rule) = acl.in_words();
-    Err(format!("'{rule} on {resource}' matches nothing: {why}"))
+    Err(failure!("'{rule} on {resource}' matches nothing: {why}"))
 }
 
 fn of_principal(principal: &Principal) -> Option<String> {
@@ -96,7 +97,7 @@ mod tests {
                     operation: Operation::Read,
                     permission,
                 };
-                let why = check(&acl).err().unwrap_or_default();
+                let why = check(&acl).err().map(Error::into_message).unwrap_or_default();
                 assert!(why.contains(expected) && why.is_empty() == expected.is_empty(), "{acl:?}: {why}");
             }
         }

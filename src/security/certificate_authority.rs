@@ -3,9 +3,10 @@
 
 use super::certificate_expiry::{has_issued, parse};
 use super::key_store::certificates_of;
+use coreline_formats::{Error, failure};
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, Error, ExtendedKeyUsagePurpose, IsCa, Issuer,
-    KeyPair, KeyUsagePurpose,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose,
 };
 use std::net::IpAddr;
 use std::ops::Range;
@@ -29,8 +30,8 @@ impl Authority {
     ///
     /// # Errors
     /// The system has no random numbers.
-    pub fn create(name: &str, valid: Range<SystemTime>) -> Result<(Self, String), String> {
-        let create = || -> Result<(Self, String), Error> {
+    pub fn create(name: &str, valid: Range<SystemTime>) -> Result<(Self, String), Error> {
+        let create = || -> Result<(Self, String), rcgen::Error> {
             let key = KeyPair::generate()?;
             let mut params = parameters(name, Vec::new(), valid)?;
             params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -39,18 +40,18 @@ impl Authority {
             let text = key.serialize_pem();
             Ok((Self { issuer: Issuer::new(params, key), certificate }, text))
         };
-        create().map_err(|error| format!("failed to create a CA: {error}"))
+        create().map_err(|error| failure!("failed to create a CA: {error}"))
     }
 
     /// Reads an authority that was created before: its certificate and its key, in PEM.
     ///
     /// # Errors
     /// One of them is damaged, or they do not belong together.
-    pub fn read(certificate: &str, key: &str) -> Result<Self, String> {
-        let key = KeyPair::from_pem(key).map_err(|error| format!("the key cannot be read: {error}"))?;
+    pub fn read(certificate: &str, key: &str) -> Result<Self, Error> {
+        let key = KeyPair::from_pem(key).map_err(|error| failure!("the key cannot be read: {error}"))?;
         let own = key.public_key_raw().to_vec();
         let issuer = Issuer::from_ca_cert_pem(certificate, key);
-        let issuer = issuer.map_err(|error| format!("the certificate cannot be read: {error}"))?;
+        let issuer = issuer.map_err(|error| failure!("the certificate cannot be read: {error}"))?;
         let found = certificates_of(certificate.as_bytes());
         let is_own = found.first().is_some_and(|der| {
             let parsed = x509_parser::parse_x509_certificate(der);
@@ -59,7 +60,7 @@ impl Authority {
         if is_own {
             Ok(Self { issuer, certificate: certificate.to_owned() })
         } else {
-            Err("the certificate does not match the key".to_owned())
+            Err("the certificate does not match the key".into())
         }
     }
 
@@ -73,8 +74,8 @@ impl Authority {
     ///
     /// # Errors
     /// A name is not possible, or the system has no random numbers.
-    pub fn issue(&self, name: &str, hosts: Vec<String>, valid: Range<SystemTime>) -> Result<String, String> {
-        let issue = || -> Result<String, Error> {
+    pub fn issue(&self, name: &str, hosts: Vec<String>, valid: Range<SystemTime>) -> Result<String, Error> {
+        let issue = || -> Result<String, rcgen::Error> {
             let key = KeyPair::generate()?;
             let mut params = parameters(name, hosts, valid)?;
             params.is_ca = IsCa::ExplicitNoCa;
@@ -85,7 +86,7 @@ impl Authority {
             let certificate = params.signed_by(&key, &self.issuer)?;
             Ok(key.serialize_pem() + &certificate.pem())
         };
-        issue().map_err(|error| format!("{name}: failed to create a certificate: {error}"))
+        issue().map_err(|error| failure!("{name}: failed to create a certificate: {error}"))
     }
 
     /// Returns when the authority's own certificate expires, in seconds since 1970.
@@ -120,7 +121,7 @@ fn host_of(name: &GeneralName<'_>) -> Option<String> {
     }
 }
 
-fn parameters(name: &str, hosts: Vec<String>, valid: Range<SystemTime>) -> Result<CertificateParams, Error> {
+fn parameters(name: &str, hosts: Vec<String>, valid: Range<SystemTime>) -> Result<CertificateParams, rcgen::Error> {
     let mut params = CertificateParams::new(hosts)?;
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);

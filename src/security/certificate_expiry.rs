@@ -5,6 +5,7 @@
 use crate::key_store::{read_keys, read_trusted};
 use crate::settings::TlsSettings;
 use crate::tls_config::StoreFiles;
+use coreline_formats::Error;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::ParsedExtension;
 use x509_parser::parse_x509_certificate;
@@ -34,7 +35,7 @@ impl Expiry {
 ///
 /// # Errors
 /// A store cannot be read.
-pub fn expiries(settings: &TlsSettings, files: &StoreFiles) -> Result<Vec<Expiry>, String> {
+pub fn expiries(settings: &TlsSettings, files: &StoreFiles) -> Result<Vec<Expiry>, Error> {
     let Some(store) = &settings.key_store else { return Ok(Vec::new()) };
     let trusted = settings.trust_store.as_ref().map(|store| read_trusted(store, files.trust_store.as_deref()));
     // A listener that asks for no certificates works without its trust store.

@@ -127,7 +127,7 @@ impl GssapiServer {
                 "the client requested GSSAPI message signing or encryption, which the Kafka protocol does not support";
             return Err(Refusal::because(why).of(&principal));
         }
-        let user = self.rules.user(&principal).map_err(|why| Refusal::because(&why).of(&principal))?;
+        let user = self.rules.user(&principal).map_err(|why| Refusal::because(why.message()).of(&principal))?;
         let client = Authenticated::user(user);
         Ok(Step::Done(Vec::new(), client))
     }
@@ -198,6 +198,7 @@ impl GssapiClient {
 mod tests {
     use super::*;
     use crate::test_kerberos::FakeContext;
+    use coreline_formats::Error;
     use proptest::prelude::*;
 
     fn server(key: &'static [u8], is_mutual: bool, rules: &str) -> GssapiServer {
@@ -206,7 +207,7 @@ mod tests {
     }
 
     /// Returns how many tokens the client has sent, and who it is; or the reason of the side that gives up.
-    fn log_in(mut server: GssapiServer, context: Box<dyn GssContext>) -> Result<(usize, String), String> {
+    fn log_in(mut server: GssapiServer, context: Box<dyn GssContext>) -> Result<(usize, String), Error> {
         let (mut client, mut token) = GssapiClient::begin(context).map_err(|error| error.to_string())?;
         for sent in 1.. {
             let step = server.next(&token).map_err(|refusal| refusal.to_string())?;
@@ -226,10 +227,10 @@ mod tests {
             let done = log_in(server(b"k", is_mutual, "DEFAULT"), FakeContext::of_client(b"k", is_mutual));
             assert_eq!(done, Ok((tokens, "alice".to_owned())));
             let other = log_in(server(b"k", is_mutual, "DEFAULT"), FakeContext::of_client(b"other", is_mutual));
-            assert_eq!(other, Err("the key is wrong".to_owned()));
+            assert_eq!(other, Err("the key is wrong".into()));
             let nobody = log_in(server(b"k", is_mutual, "RULE:[1:$1]"), FakeContext::of_client(b"k", is_mutual));
             let start = "user \"alice/laptop@HERE\": no rule of ";
-            assert!(nobody.as_ref().is_err_and(|why| why.starts_with(start)), "{nobody:?}");
+            assert!(nobody.as_ref().is_err_and(|why| why.message().starts_with(start)), "{nobody:?}");
         }
     }
 

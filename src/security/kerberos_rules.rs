@@ -13,6 +13,7 @@
 
 use super::java_regex::{Case, MissingGroup, Pattern, Replacement};
 use super::settings::SettingError;
+use coreline_formats::{Error, failure};
 
 const KEY: &str = "sasl.kerberos.principal.to.local.rules";
 const FORM: &str =
@@ -72,17 +73,19 @@ impl KerberosRules {
     ///
     /// # Errors
     /// Says why there is none.
-    pub fn user(&self, principal: &str) -> Result<String, String> {
+    pub fn user(&self, principal: &str) -> Result<String, Error> {
         // As in Kafka, a principal without a realm is a name already.
         let Some((name, realm)) = principal.split_once('@') else { return Ok(principal.to_owned()) };
         let parts: Vec<&str> = std::iter::once(realm).chain(name.split('/')).collect();
         if parts.len() > 3 || realm.contains(['/', '@']) {
-            return Err("the principal has more than two components or one realm".to_owned());
+            return Err("the principal has more than two components or one realm".into());
         }
         match self.rules.iter().find_map(|rule| rule.apply(&parts, &self.default_realm)) {
-            Some(user) if user.contains(['/', '@']) => Err(format!("{KEY} maps it to {user:?}, which contains / or @")),
+            Some(user) if user.contains(['/', '@']) => {
+                Err(failure!("{KEY} maps it to {user:?}, which contains / or @"))
+            }
             Some(user) => Ok(user),
-            None => Err(format!("no rule of {KEY} applies")),
+            None => Err(failure!("no rule of {KEY} applies")),
         }
     }
 }
@@ -222,7 +225,7 @@ mod tests {
         ];
         for (text, principal, expected) in table {
             let error = rules(text).user(principal).expect_err(principal);
-            assert!(error.contains(expected), "{text}: {principal}: {error}");
+            assert!(error.message().contains(expected), "{text}: {principal}: {error}");
         }
         let nowhere = KerberosRules::parse("DEFAULT", "").expect("valid");
         assert!(nowhere.user("alice@REALM.COM").is_err(), "the machine has no default realm");

@@ -16,6 +16,7 @@ mod tests;
 
 use super::secret::Secret;
 use super::settings::{Store, StoreSource};
+use coreline_formats::{Error, failure};
 use pkcs8::der::asn1::{AnyRef, BitStringRef};
 use pkcs8::der::{Decode, Encode, Tag, TagNumber};
 use pkcs8::{ObjectIdentifier, PrivateKeyInfoRef};
@@ -72,15 +73,15 @@ enum Content {
 ///
 /// # Errors
 /// Names the setting and the file, and says what to do. No message has a secret.
-pub(super) fn read_keys(store: &Store, file: Option<&[u8]>) -> Result<Vec<Identity>, String> {
+pub(super) fn read_keys(store: &Store, file: Option<&[u8]>) -> Result<Vec<Identity>, Error> {
     let prefix = "ssl.keystore";
-    let in_store = |why: String| format!("{}{why}", place(store, prefix));
+    let in_store = |why: Error| failure!("{}{why}", place(store, prefix));
     let mut found = match Content::read(store, file, prefix)? {
         Content::Pem(text) => vec![pem::key_entry(&text).map_err(in_store)?],
         Content::Entries(entries) => entries.keys,
     };
     if found.is_empty() || found.iter().any(|entry| entry.chain.is_empty()) {
-        return Err(in_store("expected a private key and its certificate".to_owned()));
+        return Err(in_store("expected a private key and its certificate".into()));
     }
     found.sort_by(|one, other| one.alias.cmp(&other.alias));
     let identity = |entry: KeyEntry| Ok(Identity { key: entry.key.open(store).map_err(in_store)?, chain: entry.chain });
@@ -91,16 +92,16 @@ pub(super) fn read_keys(store: &Store, file: Option<&[u8]>) -> Result<Vec<Identi
 ///
 /// # Errors
 /// As [`read_keys`].
-pub(super) fn read_trusted(store: &Store, file: Option<&[u8]>) -> Result<Vec<CertificateDer<'static>>, String> {
+pub(super) fn read_trusted(store: &Store, file: Option<&[u8]>) -> Result<Vec<CertificateDer<'static>>, Error> {
     let prefix = "ssl.truststore";
     let found = match Content::read(store, file, prefix)? {
-        Content::Pem(text) => pem::certificates(&text).map_err(|why| format!("{}{why}", place(store, prefix)))?,
+        Content::Pem(text) => pem::certificates(&text).map_err(|why| failure!("{}{why}", place(store, prefix)))?,
         // Java trusts the certificate of a key, too.
         Content::Entries(Entries { keys, trusted }) => {
             keys.into_iter().filter_map(|entry| entry.chain.into_iter().next()).chain(trusted).collect()
         }
     };
-    let expected = || format!("{}expected at least one certificate", place(store, prefix));
+    let expected = || failure!("{}expected at least one certificate", place(store, prefix));
     if found.is_empty() { Err(expected()) } else { Ok(found) }
 }
 
@@ -123,7 +124,7 @@ fn text(password: Option<&Secret>) -> Option<Cow<'_, str>> {
 }
 
 impl Content {
-    fn read(store: &Store, file: Option<&[u8]>, prefix: &str) -> Result<Self, String> {
+    fn read(store: &Store, file: Option<&[u8]>, prefix: &str) -> Result<Self, Error> {
         let path = match &store.source {
             StoreSource::Settings { key, certificates } => {
                 let key = key.as_ref().map(Secret::expose).unwrap_or_default();
@@ -132,7 +133,7 @@ impl Content {
             StoreSource::File(path) => path.display(),
         };
         let place = place(store, prefix);
-        let bytes = file.ok_or_else(|| format!("{place}the file was not read"))?;
+        let bytes = file.ok_or_else(|| failure!("{place}the file was not read"))?;
         let password = text(store.password.as_ref());
         let entries = match bytes {
             _ if jks::MAGIC.iter().any(|magic| bytes.starts_with(magic)) => jks::read(bytes, password.as_deref()),
@@ -142,18 +143,18 @@ impl Content {
         };
         entries.map(Self::Entries).map_err(|why| match why {
             Unreadable::WrongPassword if password.is_none() => {
-                format!("{prefix}.password: expected the password of {path}, which is encrypted")
+                failure!("{prefix}.password: expected the password of {path}, which is encrypted")
             }
-            Unreadable::WrongPassword => format!(
+            Unreadable::WrongPassword => failure!(
                 "{prefix}.password: expected the password of {path}: the integrity check failed, so either the \
                  password is wrong or the file is corrupt"
             ),
-            Unreadable::Corrupt if x509_parser::parse_x509_certificate(bytes).is_ok() => format!(
+            Unreadable::Corrupt if x509_parser::parse_x509_certificate(bytes).is_ok() => failure!(
                 "{place}expected PEM, PKCS#12 or JKS, found a certificate in DER. Convert it: openssl x509 -inform DER \
                  -in {path} -out {path}.pem"
             ),
-            Unreadable::Corrupt => format!("{place}expected PEM, PKCS#12 or JKS: the file is truncated or corrupt"),
-            Unreadable::Unsupported(what) => format!(
+            Unreadable::Corrupt => failure!("{place}expected PEM, PKCS#12 or JKS: the file is truncated or corrupt"),
+            Unreadable::Unsupported(what) => failure!(
                 "{place}the file uses {what}, which is not supported. Convert it: keytool -importkeystore \
                  -srckeystore {path} -destkeystore {path}.p12 -deststoretype PKCS12"
             ),
@@ -163,7 +164,7 @@ impl Content {
 
 impl StoredKey {
     /// Returns the key. As in Kafka, its password is that of the store unless `ssl.key.password` is set.
-    fn open(self, store: &Store) -> Result<PrivateKeyDer<'static>, String> {
+    fn open(self, store: &Store) -> Result<PrivateKeyDer<'static>, Error> {
         let password = text(store.key_password.as_ref().or(store.password.as_ref())).unwrap_or_default();
         let plain = match self {
             Self::Plain(der) => Ok(der),
@@ -180,7 +181,7 @@ impl StoredKey {
                  legacy -provider default -in OLD -out NEW for PEM, keytool -importkeystore for other formats"
             ),
         })?;
-        PrivateKeyDer::try_from(plain).map_err(|_| "expected a private key in PKCS#8".to_owned())
+        PrivateKeyDer::try_from(plain).map_err(|_| "expected a private key in PKCS#8".into())
     }
 }
 

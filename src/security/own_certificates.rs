@@ -4,12 +4,13 @@ use crate::certificate_checks::readable;
 use crate::key_store::{Identity, place, read_keys, with_public_key};
 use crate::settings::TlsSettings;
 use crate::tls_config::{CertificateError, StoreFiles};
+use coreline_formats::{Error, failure};
 use rustls::client::{ResolvesClientCert, verify_server_name};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-use rustls::{Error, InconsistentKeys, SignatureScheme};
+use rustls::{InconsistentKeys, SignatureScheme};
 use std::sync::Arc;
 use x509_parser::asn1_rs::Tag;
 use x509_parser::public_key::PublicKey;
@@ -40,18 +41,18 @@ pub(crate) fn own_certificates(
 }
 
 /// Loads a key, and checks that the first certificate is its own.
-pub(crate) fn certified(Identity { key, chain }: Identity, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
+pub(crate) fn certified(Identity { key, chain }: Identity, provider: &CryptoProvider) -> Result<CertifiedKey, Error> {
     let completed = with_public_key(&key, &chain[0]);
     let mut keys = [Some(key), completed].into_iter().flatten();
     let key = keys.find_map(|key| provider.key_provider.load_private_key(key).ok()).ok_or_else(|| {
         let expected =
             "expected an RSA key of 2048, 3072 or 4096 bits, an ECDSA key on P-256 or P-384, or an Ed25519 key";
-        format!("{expected}; the certificate {}", describe_key(&chain[0]))
+        failure!("{expected}; the certificate {}", describe_key(&chain[0]))
     })?;
     let own = readable(&chain[0]).der().clone().into_owned();
     match CertifiedKey::new(vec![own], Arc::clone(&key)).keys_match() {
-        Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => {
-            Err("expected the certificate of the key before those of the CAs".to_owned())
+        Err(rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => {
+            Err("expected the certificate of the key before those of the CAs".into())
         }
         // Clients may accept a certificate that the library cannot read.
         _ => Ok(CertifiedKey::new(chain, key)),

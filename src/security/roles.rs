@@ -11,6 +11,7 @@ use crate::acl_binding::WILDCARD;
 use crate::acl_matching::hash_of;
 use crate::principal::{GROUP, Principal};
 use coreline_formats::cow_map::CowMap;
+use coreline_formats::{Error, failure};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -142,11 +143,11 @@ impl Groups {
     ///
     /// # Errors
     /// The bytes have another form.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         if bytes.is_empty() {
             return Ok(Self::default());
         }
-        serde_json::from_slice(bytes).map_err(|error| format!("expected a list of groups: {error}"))
+        serde_json::from_slice(bytes).map_err(|error| failure!("expected a list of groups: {error}"))
     }
 }
 
@@ -262,9 +263,9 @@ impl Roles {
     ///
     /// # Errors
     /// Groups are enabled, and the claim cannot be read in full. Refuse the client: a missing group could be a denied one.
-    pub fn groups_in(&self, claims: &Map<String, Value>) -> Result<Groups, String> {
+    pub fn groups_in(&self, claims: &Map<String, Value>) -> Result<Groups, Error> {
         match read_claim(claims, self.claim()) {
-            Err(why) if self.is_enabled => Err(format!("its claim {} ({CLAIM}) {why}", self.claim())),
+            Err(why) if self.is_enabled => Err(failure!("its claim {} ({CLAIM}) {why}", self.claim())),
             Err(_) => Ok(Groups::unknown()),
             Ok(_) if find_claim(claims, self.claim()).is_none_or(Value::is_null) => Ok(Groups::unknown()),
             Ok(groups) => Ok(groups.with_claim(Some(self.claim()))),
@@ -302,24 +303,24 @@ fn follow_path<'a>(object: &'a Map<String, Value>, path: &str) -> Option<&'a Val
     path.match_indices('.').find_map(below).or_else(|| object.get(path))
 }
 
-fn read_claim(claims: &Map<String, Value>, name: &str) -> Result<Groups, String> {
+fn read_claim(claims: &Map<String, Value>, name: &str) -> Result<Groups, Error> {
     if name.is_empty() {
         return Ok(Groups::default());
     }
     let items = match find_claim(claims, name) {
         Some(Value::Array(items)) => &items[..],
         None | Some(Value::Null) if is_left_out(claims, name) => {
-            return Err("was left out because the user has too many groups; have the provider send fewer".to_owned());
+            return Err("was left out because the user has too many groups; have the provider send fewer".into());
         }
         None | Some(Value::Null) => &[],
         Some(one) => std::slice::from_ref(one),
     };
     if items.len() > GROUPS_MAX {
-        return Err(format!("has {} groups; the limit is {GROUPS_MAX}", items.len()));
+        return Err(failure!("has {} groups; the limit is {GROUPS_MAX}", items.len()));
     }
     let names = items.iter().map(|item| item.as_str().filter(|name| name.len() <= NAME_BYTES_MAX));
     let groups: Option<Groups> = names.collect();
-    groups.ok_or_else(|| format!("must be a string or an array of strings, each of at most {NAME_BYTES_MAX} bytes"))
+    groups.ok_or_else(|| failure!("must be a string or an array of strings, each of at most {NAME_BYTES_MAX} bytes"))
 }
 
 /// Returns true if a token says that the claim must be fetched elsewhere: as a distributed claim of OpenID Connect, or by the
@@ -329,12 +330,12 @@ fn is_left_out(claims: &Map<String, Value>, name: &str) -> bool {
         || name == DEFAULT_CLAIM && claims.contains_key("hasgroups")
 }
 
-fn check_name(what: &str, name: &str, bytes_max: usize) -> Result<(), String> {
+fn check_name(what: &str, name: &str, bytes_max: usize) -> Result<(), Error> {
     if name.len() > bytes_max {
-        return Err(format!("The name of a {what} has {} bytes; the limit is {bytes_max}.", name.len()));
+        return Err(failure!("The name of a {what} has {} bytes; the limit is {bytes_max}.", name.len()));
     }
     if name.is_empty() || name == WILDCARD || name.trim() != name || name.contains(char::is_control) {
-        return Err(format!(
+        return Err(failure!(
             "Expected the name of one {what}, without control characters or surrounding spaces, but got {name:?}."
         ));
     }
@@ -345,7 +346,7 @@ fn check_name(what: &str, name: &str, bytes_max: usize) -> Result<(), String> {
 ///
 /// # Errors
 /// One is empty, too long, the wildcard, or would not be the same after it was printed.
-pub fn check_membership(role: &str, user: &str) -> Result<(), String> {
+pub fn check_membership(role: &str, user: &str) -> Result<(), Error> {
     check_name("role", role, NAME_BYTES_MAX)?;
     check_name("user", user, USER_BYTES_MAX)
 }
@@ -357,7 +358,7 @@ mod tests {
     use serde_json::json;
     use std::collections::BTreeSet;
 
-    fn read(is_enabled: bool, claim: Option<&str>, claims: &Value) -> Result<Groups, String> {
+    fn read(is_enabled: bool, claim: Option<&str>, claims: &Value) -> Result<Groups, Error> {
         let mut roles = Roles::default();
         roles.configure(ENABLE, Some(if is_enabled { " TRUE" } else { "false" }));
         roles.configure(CLAIM, claim);
@@ -437,7 +438,7 @@ mod tests {
             (json!({ "_claim_names": { "groups": "src1" } }), "too many groups"),
             (json!({ "hasgroups": true }), "too many groups"),
         ] {
-            assert!(read(true, None, &claims).is_err_and(|why| why.contains(expected)), "{expected}");
+            assert!(read(true, None, &claims).is_err_and(|why| why.message().contains(expected)), "{expected}");
             assert_eq!(read(false, None, &claims), Ok(Groups::default().with_claim(Some(""))));
         }
     }

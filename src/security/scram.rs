@@ -7,6 +7,7 @@
 
 use super::protocol::ScramHash;
 use super::secret::Secret;
+use coreline_formats::{Error, failure};
 use ring::{digest, hmac, pbkdf2};
 use serde::{Deserialize, Serialize};
 use std::num::NonZeroU32;
@@ -117,12 +118,12 @@ impl ScramHash {
     ///
     /// # Errors
     /// Says which length was expected.
-    pub fn check_salted(self, salted_password: &[u8]) -> Result<(), String> {
+    pub fn check_salted(self, salted_password: &[u8]) -> Result<(), Error> {
         let (expected, found) = (self.len(), salted_password.len());
         if found == expected {
             return Ok(());
         }
-        Err(format!("expected a salted password of {expected} bytes for {}, got {found}", self.name()))
+        Err(failure!("expected a salted password of {expected} bytes for {}, got {found}", self.name()))
     }
 
     /// Returns the number of bytes of a hash.

@@ -377,6 +377,7 @@ pub(super) mod tests {
     use crate::kerberos_rules::KerberosRules;
     use crate::settings::ClientLogin;
     use crate::test_kerberos::FakeContext;
+    use coreline_formats::Error;
     use std::collections::BTreeMap;
     use std::sync::Arc;
 
@@ -453,7 +454,7 @@ pub(super) mod tests {
         client: &ClientLogin,
         users: &Users,
         before: &Principal,
-    ) -> Result<Authenticated, String> {
+    ) -> Result<Authenticated, Error> {
         let name = client.mechanism.name();
         login.handshake(1, name, [7; 24]).map_err(|code| code.name().to_owned())?;
         let begun = match client.mechanism {
@@ -494,7 +495,7 @@ pub(super) mod tests {
             }
             let as_bob = log_in(&mut login, &client(mechanism, "bob", "b"), &users, &alice);
             let message = "Cannot change principals during re-authentication from User.alice: User.bob";
-            assert_eq!((as_bob, login.expected()), (Err(message.to_owned()), Expected::Nothing));
+            assert_eq!((as_bob, login.expected()), (Err(message.into()), Expected::Nothing));
         }
     }
 
@@ -509,7 +510,7 @@ pub(super) mod tests {
         assert_eq!((login.expected(), login.proved()), (Expected::Requests, Some(Mechanism::Oauthbearer)));
         // The client answers the server's reason, and hears it once more.
         let refused = log_in(&mut login, &token("other"), &users, &alice);
-        assert_eq!(refused, Err(r#"{"status":"invalid_token"}"#.to_owned()));
+        assert_eq!(refused, Err(r#"{"status":"invalid_token"}"#.into()));
         assert_eq!(login.expected(), Expected::Nothing);
 
         assert_eq!(all().access_token(b"n,,\x01auth=Bearer t\x01\x01"), None);
@@ -527,7 +528,7 @@ pub(super) mod tests {
         assert_eq!((login.expected(), login.proved()), (Expected::Requests, Some(Mechanism::Gssapi)));
         let refused = log_in(&mut all(), &client(Mechanism::Gssapi, "", "another"), &users, &nobody);
         let told = "Authentication failed during authentication due to invalid credentials with SASL mechanism GSSAPI";
-        assert_eq!(refused, Err(told.to_owned()));
+        assert_eq!(refused, Err(told.into()));
 
         // Another thread takes the tokens.
         let mut login = all();
@@ -543,7 +544,7 @@ pub(super) mod tests {
         let other = client(Mechanism::Scram(ScramHash::Sha512), "alice", "a");
         let message = "SASL mechanism 'SCRAM-SHA-512' requested by client is not supported for re-authentication of \
                        mechanism 'PLAIN'";
-        assert_eq!(log_in(&mut login, &other, &users, &alice), Err(message.to_owned()));
+        assert_eq!(log_in(&mut login, &other, &users, &alice), Err(message.into()));
         let mut login = Login::done(Mechanism::ALL.to_vec(), Mechanism::Plain);
         let wrong = log_in(&mut login, &client(Mechanism::Plain, "alice", "b"), &users, &alice);
         assert_eq!((wrong.is_err(), login.expected()), (true, Expected::Nothing), "the second login counts, too");
@@ -600,7 +601,7 @@ pub(super) mod tests {
                 told.expect_err("the password is wrong")
             };
             assert_eq!(refusal("alice"), refusal("mallory"), "{mechanism:?}");
-            assert!(!refusal("alice").contains("staple"));
+            assert!(!refusal("alice").message().contains("staple"));
         }
         let refusal = Refusal::because("the password is wrong").of(&"x\n".repeat(500)).to_string();
         assert!(refusal.len() < 400 && !refusal.contains('\n') && refusal.ends_with(": the password is wrong"));

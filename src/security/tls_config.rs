@@ -7,11 +7,12 @@ use super::certificate_checks::{ClientVerifier, ServerVerifier, Trust};
 use super::key_store::{certificates_of, place, read_trusted};
 use super::settings::{ClientAuth, TlsSettings, TlsVersion};
 use crate::own_certificates::own_certificates;
+use coreline_formats::Error;
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::Ticketer;
 use rustls::version::{TLS12, TLS13};
-use rustls::{ClientConfig, Error, RootCertStore, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
+use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 use std::sync::Arc;
 
 /// Where Linux distributions have the authorities that the system trusts: Debian, Red Hat, Alpine and SUSE. The first
@@ -47,6 +48,12 @@ pub struct CertificateError(pub String);
 impl From<String> for CertificateError {
     fn from(message: String) -> Self {
         Self(message)
+    }
+}
+
+impl From<Error> for CertificateError {
+    fn from(error: Error) -> Self {
+        Self(error.into_message())
     }
 }
 
@@ -139,7 +146,7 @@ fn versions(settings: &TlsSettings) -> Vec<&'static SupportedProtocolVersion> {
 }
 
 /// Returns the error of versions that none of the cipher suites is for.
-fn wrong_versions(_: Error) -> CertificateError {
+fn wrong_versions(_: rustls::Error) -> CertificateError {
     let expected = "expected a cipher suite for one of the versions in ssl.enabled.protocols";
     CertificateError(format!("ssl.cipher.suites: {expected}"))
 }
@@ -171,6 +178,7 @@ mod tests {
     use super::*;
     use crate::certificate_authority::Authority;
     use crate::own_certificates::OwnCertificates;
+    use coreline_formats::failure;
     use p12_keystore::{Certificate, KeyStore, KeyStoreEntry, PrivateKey, PrivateKeyChain};
     use pkcs8::pkcs5::pbes2::Parameters;
     use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ED25519};
@@ -199,10 +207,10 @@ mod tests {
     }
 
     /// Reads a file as the key store of a listener. The type stays Kafka's default.
-    fn listener(file: &[u8], more: Pairs<'_>) -> Result<Arc<ServerConfig>, String> {
+    fn listener(file: &[u8], more: Pairs<'_>) -> Result<Arc<ServerConfig>, Error> {
         let settings = settings(&[&[("ssl.keystore.location", "/keys")][..], more].concat());
         let files = StoreFiles { key_store: Some(file.to_vec()), trust_store: None };
-        server_config(&settings, &files).map_err(|error| error.to_string())
+        server_config(&settings, &files).map_err(|error| failure!("{error}"))
     }
 
     /// A key with its certificate, in all formats.
@@ -319,22 +327,25 @@ mod tests {
         ];
         for (file, more, expected) in table {
             let error = listener(file, more).expect_err(expected);
-            assert!(error.contains(expected), "{expected}: {error}");
-            assert!(!error.contains(PASSWORD) && !error.contains("wrong-one"), "{error}");
+            assert!(error.message().contains(expected), "{expected}: {error}");
+            assert!(!error.message().contains(PASSWORD) && !error.message().contains("wrong-one"), "{error}");
         }
         let two = [("ssl.keystore.password", PASSWORD), ("ssl.key.password", "wrong-one")];
-        assert!(listener(&pkcs12, &two).is_err_and(|error| error.contains("ssl.key.password is not its password")));
+        assert!(
+            listener(&pkcs12, &two)
+                .is_err_and(|error| error.message().contains("ssl.key.password is not its password"))
+        );
     }
 
     #[test]
     fn keys_that_tls_cannot_use_are_named() {
         let error = listener(include_bytes!("key_store/testdata/p521.pem"), &[]).expect_err("P-521");
-        assert!(error.ends_with("the certificate is for ECDSA on P-521"), "{error}");
+        assert!(error.message().ends_with("the certificate is for ECDSA on P-521"), "{error}");
         let pem = stores().pem;
         let (key, _) = pem.split_once("-----BEGIN CERTIFICATE").expect("both");
         let (_, version_1) = include_str!("key_store/testdata/node.pem").split_once("END PRIVATE KEY").expect("both");
         let error = listener(format!("{key}{version_1}").as_bytes(), &[]).expect_err("another key");
-        assert!(error.contains("expected the certificate of the key"), "{error}");
+        assert!(error.message().contains("expected the certificate of the key"), "{error}");
     }
 
     #[test]
@@ -376,9 +387,9 @@ mod tests {
         assert_eq!(config.expect("two are known").crypto_provider().cipher_suites.len(), 2);
         assert_eq!(unknown, "TLS_RSA_WITH_AES_128_CBC_SHA");
         let (config, _) = suites("TLS_RSA_WITH_AES_128_CBC_SHA", "");
-        assert!(config.is_err_and(|error| error.contains("expected some of TLS_AES_256_GCM_SHA384, ")));
+        assert!(config.is_err_and(|error| error.message().contains("expected some of TLS_AES_256_GCM_SHA384, ")));
         let (config, _) = suites("TLS_AES_256_GCM_SHA384", "TLSv1.2");
-        assert!(config.is_err_and(|error| error.contains("ssl.enabled.protocols")));
+        assert!(config.is_err_and(|error| error.message().contains("ssl.enabled.protocols")));
     }
 
     /// Gives one side what the other has for it.

@@ -60,14 +60,16 @@ const EDGES_WITHOUT_IO: &[(&str, Edges)] = &[
             ("ids", &[]),
             ("id_map", &["ids"]),
             ("error_code", &[]),
+            ("error", &["error_code"]),
             ("cow_map", &[]),
             ("pattern", &[]),
             ("protobuf_wire", &[]),
             ("sealed", &[]),
             ("internal_topics", &["log", "protocol"]),
             ("text", &[]),
-            ("protocol", &["ids", "error_code"]),
-            ("log", &["ids", "error_code", "cow_map", "text"]),
+            // `lib` is where the macro `failure!` is exported.
+            ("protocol", &["ids", "error", "error_code", "lib"]),
+            ("log", &["ids", "error", "error_code", "cow_map", "lib", "text"]),
         ],
     ),
     (
@@ -595,6 +597,66 @@ fn unsafe_code_stays_in_io_and_shards() {
         }
     }
     report(&problems);
+}
+
+/// Returns true if the second generic argument is `String`. `rest` is the code after the `<`.
+fn has_string_as_error(rest: &str) -> bool {
+    let mut depth = 0;
+    let mut arguments = vec![String::new()];
+    let mut previous = '<';
+    for next in rest.chars().filter(|next| !next.is_whitespace()) {
+        match next {
+            '>' if previous == '-' => {}
+            '>' if depth == 0 => break,
+            '<' | '(' | '[' => depth += 1,
+            '>' | ')' | ']' => depth -= 1,
+            _ => {}
+        }
+        match next {
+            ',' if depth == 0 => arguments.push(String::new()),
+            _ => arguments.last_mut().expect("there is a first one").push(next),
+        }
+        previous = next;
+    }
+    arguments.get(1).is_some_and(|error| error == "String")
+}
+
+/// Returns the numbers of the lines on which a `Result<_, String>` begins.
+fn string_errors(code: &str) -> Vec<usize> {
+    let starts = ["Result<", "Result::<", "Ok::<", "Err::<"].into_iter().flat_map(|start| code.match_indices(start));
+    let found = starts.filter(|(at, start)| has_string_as_error(&code[at + start.len()..]));
+    found.map(|(at, _)| code[..at].matches('\n').count() + 1).collect()
+}
+
+/// A caller could decide about a `String` only by parsing it. `io` and `shards` do not know `coreline_formats`.
+#[test]
+fn errors_are_not_strings() {
+    let mut problems = Vec::new();
+    for source in sources() {
+        if source.path.starts_with("io/") || source.path.starts_with("shards/") || source.is_test() {
+            continue;
+        }
+        for line in string_errors(&source.code()) {
+            problems.push(format!("{}:{line}: Result<_, String>: use coreline_formats::Error", source.path));
+        }
+    }
+    report(&problems);
+}
+
+#[test]
+fn a_string_as_an_error_is_found() {
+    for (code, lines) in [
+        ("fn f() -> Result<(), String> {", &[1][..]),
+        ("type A = u8;\ntype B = Result<\n    Vec<(u8, [u8; 2])>,\n    String,\n>;", &[2]),
+        ("Result<Result<u8, String>, Error>", &[1]),
+        ("Result<Box<dyn Fn(u8, u8) -> u8>, String>", &[1]),
+        ("Ok::<_, String>(())", &[1]),
+        ("Result<String, Error>", &[]),
+        ("Result<BTreeMap<String, String>, Error>", &[]),
+        ("fn f(a: IoResult<(u8, String)>, b: Map<u8, String>)", &[]),
+    ] {
+        assert_eq!(string_errors(code), lines, "{code}");
+    }
 }
 
 /// Otherwise the library does not build without the feature `uring`. The fuzz targets need that build.

@@ -10,6 +10,7 @@ use crate::encoding::{Fields, Malformed, put_list, seal, unseal};
 use crate::manifest::{Entry, Name};
 use crate::turns::checksum_in_pieces;
 use bytes::{BufMut, Bytes};
+use coreline_formats::Error;
 use coreline_formats::ids::{LeaderEpoch, Offset, ProducerId};
 use coreline_formats::log::batch;
 use coreline_formats::log::leader_epochs::LeaderEpochs;
@@ -58,7 +59,7 @@ impl ObjectBuilder {
         read: &Batches,
         limit: i64,
         pause: &impl AsyncFn(),
-    ) -> Result<Option<i64>, String> {
+    ) -> Result<Option<i64>, Error> {
         let (mut end, mut len, mut max_timestamp) = (None, 0, -1);
         for found in batch::batches(&read.records) {
             let (header, range) = found.map_err(|error| error.to_string())?;

@@ -89,7 +89,7 @@ impl Tiers {
             && object.blocks.len() < BLOCKS_MAX
         {
             let read = self.logs.read(led.id, led.term.epoch, offset, self.options.block_bytes).await?;
-            match object.add(&read, limit, &pause).await.map_err(TierError::Local)? {
+            match object.add(&read, limit, &pause).await.map_err(|error| TierError::Local(error.into_message()))? {
                 Some(end) => offset = end,
                 None => break,
             }

@@ -5,6 +5,7 @@ use crate::bucket::{Bucket, Part};
 use crate::manifest::{Entry, Manifest, Walk};
 use crate::object_format::{Block, decode_index, select};
 use bytes::Bytes;
+use coreline_formats::Error;
 use coreline_formats::ids::PartitionId;
 use futures_util::future::{LocalBoxFuture, try_join_all};
 use futures_util::{FutureExt, Stream, stream};
@@ -14,7 +15,7 @@ use std::ops::Range;
 const SMALL_BYTES: u64 = 1 << 20;
 
 /// The batches of one object, in parts, or why it is missing or corrupt.
-type Parts = Result<Vec<Bytes>, String>;
+type Parts = Result<Vec<Bytes>, Error>;
 /// The offsets of an object, its size, and its download, which begins when it is polled.
 type Unread<'a> = (Range<i64>, u64, LocalBoxFuture<'a, Result<Parts, TierError>>);
 
@@ -35,7 +36,7 @@ impl Bucket {
                             walk.descend(entries);
                             continue;
                         }
-                        Err(TierError::Corrupt(why)) => std::future::ready(Ok(Err(why))).boxed_local(),
+                        Err(TierError::Corrupt(why)) => std::future::ready(Ok(Err(Error::from(why)))).boxed_local(),
                         Err(error) => return Err(error),
                     }
                 } else {
@@ -75,7 +76,7 @@ impl Bucket {
 
     async fn parts_of(&self, id: PartitionId, object: Entry, offset: i64) -> Result<Parts, TierError> {
         match self.batches_of(id, &object, offset).await {
-            Err(TierError::Corrupt(why)) => Ok(Err(why)),
+            Err(TierError::Corrupt(why)) => Ok(Err(Error::from(why))),
             read => read.map(Ok),
         }
     }

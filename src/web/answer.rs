@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use coreline_broker::http_link::NotAnswered;
-use coreline_client::Trouble;
 use coreline_connection::Cause;
+use coreline_formats::{Error, ErrorKind};
 use hyper::body::{Body, Frame, SizeHint};
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, LOCATION, WWW_AUTHENTICATE};
 use hyper::{Response, StatusCode};
@@ -183,10 +183,10 @@ impl Refusal {
 }
 
 /// Passes on what went wrong at a broker.
-impl From<Trouble> for Refusal {
-    fn from(trouble: Trouble) -> Self {
-        let is_forbidden = matches!(trouble, Trouble::Refused(code, _) if Cause::of(code) == Cause::Forbidden);
-        Self::new(if is_forbidden { StatusCode::FORBIDDEN } else { StatusCode::BAD_GATEWAY }, trouble)
+impl From<Error> for Refusal {
+    fn from(error: Error) -> Self {
+        let is_forbidden = error.kind() == ErrorKind::Refused && error.code().map(Cause::of) == Some(Cause::Forbidden);
+        Self::new(if is_forbidden { StatusCode::FORBIDDEN } else { StatusCode::BAD_GATEWAY }, error.into_message())
     }
 }
 
@@ -200,7 +200,7 @@ impl From<NotAnswered> for Refusal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_client::{check_code, str_bytes, topic_changes};
+    use coreline_client::{check_code, refused_with_reason, str_bytes, topic_changes};
     use coreline_formats::error_code::ErrorCode;
 
     #[test]
@@ -217,14 +217,14 @@ mod tests {
     fn only_a_missing_login_asks_for_a_password() {
         let asks = |refusal: Refusal| refusal.into_text().into_response().headers().contains_key("www-authenticate");
         assert!(asks(Refusal::new(StatusCode::UNAUTHORIZED, "who are you?")));
-        let refused = Refusal::from(Trouble::with_reason(ErrorCode::TopicAuthorizationFailed.code(), Some("no")));
+        let refused = Refusal::from(refused_with_reason(ErrorCode::TopicAuthorizationFailed.code(), Some("no")));
         assert_eq!(refused.status, StatusCode::FORBIDDEN);
         assert!(!asks(refused));
     }
 
     #[test]
     fn the_error_code_of_a_broker_selects_the_status_whatever_its_message_says() {
-        let refusal = |checked: Result<(), Trouble>| Refusal::from(checked.expect_err("an error code"));
+        let refusal = |checked: Result<(), Error>| Refusal::from(checked.expect_err("an error code"));
         let denied = check_code(ErrorCode::TopicAuthorizationFailed.code(), Some(&str_bytes("Not allowed.")));
         assert_eq!(refusal(denied), Refusal::new(StatusCode::FORBIDDEN, "Not allowed."));
         let exists = topic_changes::check("X_AUTHORIZATION_FAILED", ErrorCode::TopicAlreadyExists.code(), None);

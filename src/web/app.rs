@@ -9,9 +9,10 @@ use super::places::{Place, Places};
 use super::registry::SharedRegistry;
 use super::{in_process_client, sampler};
 use coreline_broker::http_link::HttpLink;
-use coreline_client::{ClusterAccess, Trouble};
+use coreline_client::ClusterAccess;
 use coreline_cluster::controller::ClusterImage;
 use coreline_config::BrokerConfig;
+use coreline_formats::Error;
 use coreline_node::net::on_behalf::Asker;
 use hyper::StatusCode;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -64,9 +65,9 @@ impl Work {
     ///
     /// # Errors
     /// The work has taken too long.
-    pub(crate) fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), Error> {
         let late = "timed out: the cluster has too many partitions and groups to query";
-        if self.may_go_on() { Ok(()) } else { Err(late.to_owned()) }
+        if self.may_go_on() { Ok(()) } else { Err(late.into()) }
     }
 }
 
@@ -129,7 +130,7 @@ impl App {
     pub(crate) async fn on_thread<T: Send + 'static>(
         &self,
         asker: Asker,
-        work: impl FnOnce(&Work) -> Result<T, Trouble> + Send + 'static,
+        work: impl FnOnce(&Work) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Refusal> {
         self.on_thread_for(&asker, asker.clone(), work).await
     }
@@ -139,7 +140,7 @@ impl App {
         &self,
         user: &Asker,
         asker: Asker,
-        work: impl FnOnce(&Work) -> Result<T, Trouble> + Send + 'static,
+        work: impl FnOnce(&Work) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Refusal> {
         let Ok(place) = timeout(WAIT_MAX, self.work.take(user)).await else {
             let why = "too many page requests are waiting for brokers: try again shortly";

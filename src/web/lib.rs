@@ -48,6 +48,7 @@ use coreline_broker::http_link::HttpLink;
 use coreline_broker::open_http_listener;
 use coreline_broker::server::open_metrics_listener;
 use coreline_config::BrokerConfig;
+use coreline_formats::Error;
 use coreline_io::blocking::with_thread_advice;
 use coreline_io::{Monotonic, give_way};
 use coreline_node::fatal::ExitReason;
@@ -142,7 +143,7 @@ pub fn start_metrics(config: &Arc<BrokerConfig>, link: HttpLink) -> Result<Optio
 fn serve_on_thread(
     name: &str,
     listener: TcpListener,
-    prepare: impl AsyncFnOnce() -> Result<Server, String> + Send + 'static,
+    prepare: impl AsyncFnOnce() -> Result<Server, Error> + Send + 'static,
 ) -> Result<SocketAddr, StartError> {
     let failed = |cause: String| (ExitReason::Host, format!("failed to start the HTTP server: {cause}"));
     let address = listener.local_addr().map_err(|cause| failed(cause.to_string()))?;
@@ -152,7 +153,7 @@ fn serve_on_thread(
             LocalSet::new().block_on(&runtime, async {
                 let listener =
                     tokio::net::TcpListener::from_std(listener).map_err(|cause| failed(cause.to_string()))?;
-                let server = prepare().await.map_err(|why| (ExitReason::Configuration, why))?;
+                let server = prepare().await.map_err(|why| (ExitReason::Configuration, why.into_message()))?;
                 let _ = started.send(Ok(()));
                 server.serve(listener).await;
                 Ok(())

@@ -428,7 +428,7 @@ impl Logins {
         known: &SecurityImage,
     ) -> Result<HeaderValue, Refusal> {
         let (proof, mut random) = (self.check_password(head, name, password, known).await?, [0; 32]);
-        fill_randomly(&mut random).map_err(|why| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why))?;
+        fill_randomly(&mut random).map_err(|why| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why.into_message()))?;
         self.end_session(head);
         tracing::info!(user = name, client = %head.peer, "console login");
         let login = (proof, self.disconnections.mark());
@@ -467,7 +467,7 @@ impl Logins {
                 (why, Refusal::new(StatusCode::SERVICE_UNAVAILABLE, told))
             }
         };
-        audit::http::login_failed(head.peer, "bearer token", None, &why);
+        audit::http::login_failed(head.peer, "bearer token", None, why.message());
         self.fail(head, &format!("bearer token: {why}")).await;
         Err(refusal)
     }

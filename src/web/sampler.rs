@@ -5,8 +5,9 @@ use super::answer::Refusal;
 use super::app::{App, Work};
 use super::history::EVERY;
 use coreline_client::groups::{Groups, Lags};
-use coreline_client::{Trouble, now_ms};
+use coreline_client::now_ms;
 use coreline_connection::{Client, ClientResult};
+use coreline_formats::Error;
 use coreline_formats::protocol::describe_latency::{DescribeLatencyRequest, DescribeLatencyResponse};
 use coreline_formats::protocol::describe_load::{DescribeLoadRequest, DescribeLoadResponse};
 use coreline_formats::protocol::describe_objective::{DescribeObjectiveRequest, DescribeObjectiveResponse};
@@ -69,7 +70,7 @@ struct Answers {
     objectives: BTreeMap<i32, DescribeObjectiveResponse>,
 }
 
-fn ask_brokers(work: &Work, has_objective: bool) -> Result<Answers, Trouble> {
+fn ask_brokers(work: &Work, has_objective: bool) -> Result<Answers, Error> {
     let access = &work.access;
     let ask = |address: &str| -> ClientResult<_> {
         let mut client = Client::connect(address, &access.options)?;
@@ -94,7 +95,7 @@ fn ask_brokers(work: &Work, has_objective: bool) -> Result<Answers, Trouble> {
     Ok(found)
 }
 
-fn ask_for_lags(work: &Work) -> Result<Lags, Trouble> {
+fn ask_for_lags(work: &Work) -> Result<Lags, Error> {
     let mut groups = Groups::connect(&work.access.servers, &work.access.options)?;
     let listed = groups.list(&[], &[])?;
     groups.lags(&listed, &mut |_| work.check())

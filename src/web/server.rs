@@ -13,6 +13,7 @@ use bytes::Bytes;
 use client_certificates::ClientCertificates;
 use connection_limit::Slots;
 use coreline_config::HttpListener;
+use coreline_formats::Error;
 use coreline_io::Blocking;
 use coreline_node::security::audit;
 use coreline_node::security::tls::HttpCertificate;
@@ -187,7 +188,7 @@ impl Server {
     }
 
     /// Creates the server of `coreline.http.listener`.
-    pub(super) async fn of_node(site: Rc<dyn Site>, http: &HttpListener) -> Result<Self, String> {
+    pub(super) async fn of_node(site: Rc<dyn Site>, http: &HttpListener) -> Result<Self, Error> {
         let (mut tls, mut certificates) = (None, None);
         if let Some(settings) = &http.tls {
             tls = Some(Tls(HttpCertificate::load(settings, &Blocking::inline()).await?));
@@ -268,7 +269,7 @@ impl Server {
                             audit::http::logged_in(peer, "TLS", &name);
                             client.certified_user = Some(name);
                         }
-                        Err(why) => return certificates.log_failure(peer, &why),
+                        Err(why) => return certificates.log_failure(peer, why.message()),
                     }
                 }
                 slot.wait_for_client(IDLE_GRACE);

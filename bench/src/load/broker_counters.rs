@@ -2,6 +2,7 @@
 //! these metrics.
 
 use super::LoadError;
+use coreline_formats::{Error, failure};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -93,11 +94,11 @@ impl Costs {
     ///
     /// # Errors
     /// Returns a sentence that says how many bytes were copied, if there were any.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), Error> {
         if self.copied_per_sent_byte == 0.0 {
             return Ok(());
         }
-        Err(format!(
+        Err(failure!(
             "FAILED: {} bytes were copied in user space for each byte sent; on plaintext connections it must be 0",
             self.copied_per_sent_byte
         ))
@@ -154,7 +155,7 @@ mod tests {
         let before = Counters::parse(&page(150, 0)).expect("a page");
         let costs = before.until(&Counters::parse(&page(250, 20)).expect("a page"));
         assert_eq!(costs.copied_per_sent_byte, 0.2);
-        assert!(costs.check().is_err_and(|why| why.starts_with("FAILED")));
+        assert!(costs.check().is_err_and(|why| why.message().starts_with("FAILED")));
     }
 
     #[test]

@@ -53,6 +53,7 @@ pub use results::{Floor, Latency, RunResult, Span, read_results};
 pub use timeline::Moment;
 
 use coreline_connection::{Client, ClientError, ConnectOptions, Security};
+use coreline_formats::{Error, failure};
 use partition_shares::Share;
 use std::io;
 use std::path::PathBuf;
@@ -154,12 +155,12 @@ pub struct Workload {
     pub security: Security,
 }
 
-fn parse_acks(text: &str) -> Result<i16, String> {
+fn parse_acks(text: &str) -> Result<i16, Error> {
     match text {
         "all" | "-1" => Ok(-1),
         "0" => Ok(0),
         "1" => Ok(1),
-        other => Err(format!("expected 0, 1 or all, got {other}")),
+        other => Err(failure!("expected 0, 1 or all, got {other}")),
     }
 }
 

@@ -189,7 +189,8 @@ impl Sender<'_> {
         let (partition, leader) = self.leaders.partitions[turn];
         let (producer, sequence) = (&self.leaders.producers[leader], self.sequences[turn]);
         self.sequences[turn] = sequence.map(|sequence| sequence.after(records.len()));
-        let batch = encode_batch(&records, self.load.compression, sequence).map_err(LoadError::Workload)?;
+        let batch = encode_batch(&records, self.load.compression, sequence)
+            .map_err(|why| LoadError::Workload(why.into_message()))?;
         let request = produce_request(self.load.acks, [(&*self.load.topic, [(partition, batch)])]);
         if self.load.acks != 0 {
             return producer.send(&request, marks.into());

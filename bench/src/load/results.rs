@@ -4,6 +4,7 @@ use super::broker_counters::Costs;
 use super::broker_process::Sample;
 use super::timeline::Moment;
 use super::{Mode, Workload};
+use coreline_formats::{Error, failure};
 use hdrhistogram::Histogram;
 use std::fmt::Write as _;
 use std::fs::OpenOptions;
@@ -236,10 +237,10 @@ pub(super) fn append_json(path: &Path, result: &impl serde::Serialize) -> io::Re
 ///
 /// # Errors
 /// Returns a message with the file's name and the reason if a file cannot be read or decoded.
-pub fn read_results(files: &[PathBuf]) -> Result<Vec<RunResult>, String> {
+pub fn read_results(files: &[PathBuf]) -> Result<Vec<RunResult>, Error> {
     let mut results = Vec::new();
     for file in files {
-        let named = |e: &dyn std::fmt::Display| format!("{}: {e}", file.display());
+        let named = |e: &dyn std::fmt::Display| failure!("{}: {e}", file.display());
         let text = std::fs::read_to_string(file).map_err(|e| named(&e))?;
         for line in text.lines() {
             results.push(serde_json::from_str(line).map_err(|e| named(&e))?);

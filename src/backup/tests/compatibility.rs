@@ -26,7 +26,7 @@ fn a_backup_of_the_first_format_opens_and_is_written_as_it_was() {
 fn both_releases_read_the_reports_of_the_other() {
     type First = (u64, Vec<Quiet>, Vec<(PartitionId, Ends)>, Vec<(PartitionId, Chain, bool)>, Option<String>);
     let mut report = Report::default();
-    report.add_gap(id("plain", 0), "plain-0", "why".to_owned());
+    report.add_gap(id("plain", 0), "plain-0", "why".into());
     assert_eq!(decode(&encode(&report)).as_ref(), Ok(&report));
     let first: First = decode(&encode(&report)).expect("the appended field is ignored");
     assert_eq!(decode(&encode(&first)), Ok(Report::failed("plain-0: why".to_owned())));

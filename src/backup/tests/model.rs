@@ -4,6 +4,7 @@ use crate::{Archive, Call, Cluster, Driver, Ends, Local, LogFacts, Quiet, Report
 use bytes::Bytes;
 use coreline_cluster::backup_holds::Holds;
 use coreline_cluster::controller::{ClusterImage, MetadataRecord, PartitionImage};
+use coreline_formats::Error;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::log::batch::{self, RecordBatchHeader};
 use coreline_formats::log::leader_epochs::LeaderEpochs;
@@ -200,8 +201,8 @@ impl Broker {
     fn look<'a, T: 'a>(
         &'a self,
         (id, epoch): (PartitionId, LeaderEpoch),
-        look: impl FnOnce(&mut Log) -> Result<T, String> + 'a,
-    ) -> LocalBoxFuture<'a, Result<T, String>> {
+        look: impl FnOnce(&mut Log) -> Result<T, Error> + 'a,
+    ) -> LocalBoxFuture<'a, Result<T, Error>> {
         Box::pin(async move {
             let world = self.world();
             world.pause(8).await;
@@ -220,7 +221,7 @@ impl Local for Broker {
         self.world().image.borrow().clone()
     }
 
-    fn check_store(&self) -> LocalBoxFuture<'_, Result<(), String>> {
+    fn check_store(&self) -> LocalBoxFuture<'_, Result<(), Error>> {
         Box::pin(ready(Ok(())))
     }
 
@@ -233,7 +234,7 @@ impl Local for Broker {
             .collect()
     }
 
-    fn coordinators(&self) -> LocalBoxFuture<'_, Result<Option<Vec<Quiet>>, String>> {
+    fn coordinators(&self) -> LocalBoxFuture<'_, Result<Option<Vec<Quiet>>, Error>> {
         let world = self.world();
         let hosted = self.led(&Local::image(self)).into_iter().filter(|(led, _)| led.topic == id(STATE_TOPIC, 0).topic);
         let quiet = |(id, epoch): (PartitionId, _)| {
@@ -243,7 +244,7 @@ impl Local for Broker {
         Box::pin(ready(Ok(hosted.map(quiet).collect())))
     }
 
-    fn ends(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<Ends, String>> {
+    fn ends(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<Ends, Error>> {
         self.look((id, epoch), move |log| Ok(Ends { epoch, start: log.start, stable: log.end, end: log.end }))
     }
 
@@ -257,14 +258,14 @@ impl Local for Broker {
             .then(|| self.world().log(partition, pause))
     }
 
-    fn facts(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<LogFacts, String>> {
+    fn facts(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<LogFacts, Error>> {
         self.look((id, epoch), |log| {
             let bytes = log.batches.iter().map(|(_, bytes)| bytes.len() as u64).sum();
             Ok(LogFacts { start: log.start, end: log.end, bytes, epochs: log.epochs.clone() })
         })
     }
 
-    fn read(&self, id: PartitionId, epoch: LeaderEpoch, offset: i64) -> LocalBoxFuture<'_, Result<Bytes, String>> {
+    fn read(&self, id: PartitionId, epoch: LeaderEpoch, offset: i64) -> LocalBoxFuture<'_, Result<Bytes, Error>> {
         self.look((id, epoch), move |log| {
             log.start = log.next_start.take().unwrap_or(log.start);
             let first = log.batches.partition_point(|(header, _)| header.next_offset().0 <= offset);
@@ -273,11 +274,11 @@ impl Local for Broker {
         })
     }
 
-    fn removed_end(&self, id: PartitionId) -> LocalBoxFuture<'_, Result<i64, String>> {
+    fn removed_end(&self, id: PartitionId) -> LocalBoxFuture<'_, Result<i64, Error>> {
         self.look((id, self.world().partition(id).leader_epoch), |log| Ok(log.removed_end))
     }
 
-    fn upload_tiered(&self, id: PartitionId, offset: i64) -> LocalBoxFuture<'_, Result<LogFacts, String>> {
+    fn upload_tiered(&self, id: PartitionId, offset: i64) -> LocalBoxFuture<'_, Result<LogFacts, Error>> {
         assert_eq!(offset, 0, "a backup forces an upload");
         self.look((id, self.world().partition(id).leader_epoch), |log| {
             let end = log.tiered_end.unwrap_or(log.end);
@@ -316,7 +317,7 @@ impl Cluster for Broker {
         self.world().drivers.get() >> self.1.0 & 1 == 1
     }
 
-    fn check_store(&self) -> LocalBoxFuture<'_, Result<(), String>> {
+    fn check_store(&self) -> LocalBoxFuture<'_, Result<(), Error>> {
         Box::pin(ready(Ok(())))
     }
 

@@ -17,7 +17,7 @@ use std::rc::Rc;
 pub(super) async fn problem_of(archive: &Archive, index: Name) -> Option<String> {
     let chunks = match archive.backup(index).await.expect("no faults") {
         Ok(backup) => Vec::from_iter(backup.chunks().map(|(_, chunk)| *chunk)),
-        Err(why) => return Some(why),
+        Err(why) => return Some(why.into_message()),
     };
     archive.problems_of(&chunks).await.expect("no faults").into_iter().flatten().next()
 }

@@ -6,6 +6,7 @@ use super::packs::problem_of;
 use crate::consistent_cut::Mode;
 use crate::{Archive, Latest, Nodes, Rebuild};
 use coreline_cluster::controller::MetadataRecord;
+use coreline_formats::Error;
 use coreline_formats::ids::{BrokerId, Offset, PartitionId, ProducerEpoch, ProducerId};
 use coreline_formats::log::batch::{self, BatchBuilder, TRANSACTIONAL};
 use coreline_formats::log::txn_marker::{EndTxnMarker, build_marker, read_marker};
@@ -301,7 +302,7 @@ fn simulate(seed: u64) -> usize {
             let index = archive.head().await?.and_then(|(head, _)| head.latest).expect("a backup").index;
             let chunks: BTreeSet<_> = archive.backup(index).await??.chunks().map(|(_, chunk)| chunk.name).collect();
             assert_eq!(&archive.names().await? ^ &chunks, [index].into());
-            Ok::<_, String>(chunks)
+            Ok::<_, Error>(chunks)
         };
         let (before, mut chunks) = (back_up().await.expect("no faults"), back_up().await.expect("no faults"));
         if chunks != before {
@@ -311,7 +312,7 @@ fn simulate(seed: u64) -> usize {
         }
         assert_eq!(back_up().await.as_ref(), Ok(&chunks));
         archive.delete(*chunks.first().expect("not empty")).await.expect("no faults");
-        assert!(back_up().await.is_err_and(|why| why.contains("is missing")));
+        assert!(back_up().await.is_err_and(|why| why.message().contains("is missing")));
         back_up().await.expect("no faults");
         check_restore(&world, &truth).await.expect("a backup");
 
@@ -319,7 +320,7 @@ fn simulate(seed: u64) -> usize {
         let (mut head, version) = archive.head().await.expect("intact").expect("a head");
         head.begin_restore(&world.image.borrow(), Nodes::default(), 0, 0);
         archive.put_head(&head, Some(version)).await.expect("no faults");
-        assert!(back_up().await.is_err_and(|why| why.contains("stop this one")));
+        assert!(back_up().await.is_err_and(|why| why.message().contains("stop this one")));
         restored.len()
     })
 }

@@ -4,6 +4,7 @@
 use super::redact::without_url_credentials;
 use bytes::Bytes;
 use coreline_config::BrokerConfig;
+use coreline_formats::{Error, failure};
 use coreline_io::{Blocking, give_way};
 use std::sync::OnceLock;
 
@@ -24,7 +25,7 @@ pub trait Process: Send + Sync {
     ///
     /// # Errors
     /// The log cannot be reconfigured.
-    fn set_log_levels(&self, changes: &[LevelChange]) -> Result<(), String>;
+    fn set_log_levels(&self, changes: &[LevelChange]) -> Result<(), Error>;
 
     /// Returns the recent log lines and facts about the host, as names and texts of files. It runs on a helper thread.
     fn files(&self, config: &BrokerConfig) -> Vec<(String, String)>;
@@ -43,13 +44,13 @@ pub(crate) fn process() -> Option<&'static dyn Process> {
 
 /// Reads the files of the process. They have a thread of their own, started on first use, because a hung disk must not
 /// occupy the helper threads that clients wait for.
-pub(crate) async fn process_files(config: &BrokerConfig) -> Result<Vec<(String, Bytes)>, String> {
+pub(crate) async fn process_files(config: &BrokerConfig) -> Result<Vec<(String, Bytes)>, Error> {
     static THREAD: OnceLock<Blocking> = OnceLock::new();
     let process = process().ok_or("the program that embeds this node does not provide them")?;
     let thread = match THREAD.get() {
         Some(thread) => thread,
         None => {
-            let started = Blocking::named("coreline-diag", 1).map_err(|cause| format!("no thread: {cause}"))?;
+            let started = Blocking::named("coreline-diag", 1).map_err(|cause| failure!("no thread: {cause}"))?;
             THREAD.get_or_init(|| started)
         }
     };
@@ -59,5 +60,5 @@ pub(crate) async fn process_files(config: &BrokerConfig) -> Result<Vec<(String, 
         let redacted = |(name, text): (String, String)| (name, Bytes::from(without_url_credentials(&text)));
         process.files(&config).into_iter().map(redacted).collect()
     };
-    thread.run(read).await.map_err(|failed| failed.to_string())
+    thread.run(read).await.map_err(|failed| failure!("{failed}"))
 }

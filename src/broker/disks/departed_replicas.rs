@@ -16,6 +16,7 @@ use coreline_cluster::controller::{ClusterImage, Command};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_formats::log::journal::salvage::LogEnd;
+use coreline_formats::{Error, failure};
 use coreline_jobs::{Job, Kind};
 use coreline_node::Shard;
 use coreline_node::cores::messages::{FeatureMessage, ShardCall};
@@ -53,7 +54,7 @@ enum Step {
 }
 
 impl ShardCall for Step {
-    type Reply = Result<Vec<(PartitionId, Result<Leftovers, String>)>, String>;
+    type Reply = Result<Vec<(PartitionId, Result<Leftovers, Error>)>, Error>;
 
     fn is_long(&self) -> bool {
         true
@@ -63,7 +64,7 @@ impl ShardCall for Step {
 /// Departures whose replicas have left something behind.
 type Found = Vec<(Departure, Leftovers)>;
 /// The leftovers of partitions, and the errors of the others.
-type Search = (BTreeMap<PartitionId, Leftovers>, BTreeMap<PartitionId, String>);
+type Search = (BTreeMap<PartitionId, Leftovers>, BTreeMap<PartitionId, Error>);
 /// A partition that no shard may load from a disk.
 type Hold = (PartitionId, u16, Arc<LoadHold>);
 
@@ -100,7 +101,7 @@ impl Departures {
             Step::Find(index, partitions) => {
                 // Until a shard has applied the image, it may still be closing these replicas.
                 if self.shard.image().index < index {
-                    return Err("a core lags behind the metadata".to_owned());
+                    return Err("a core lags behind the metadata".into());
                 }
                 for (id, topic) in partitions {
                     found.push((id, store.find_leftovers(id, &topic).await));
@@ -169,7 +170,7 @@ impl Departures {
     }
 
     /// Returns what these partitions have left on all shards, and why the others cannot be looked at.
-    async fn find(&self, index: u64, named: Vec<(PartitionId, Arc<str>)>) -> Result<Search, String> {
+    async fn find(&self, index: u64, named: Vec<(PartitionId, Arc<str>)>) -> Result<Search, Error> {
         let (mut all, mut failed) = Search::default();
         for (id, part) in self.take_on_all(Step::Find(index, named)).await? {
             match part {
@@ -187,7 +188,7 @@ impl Departures {
     }
 
     /// Frees the leftovers of the topics whose deletion this node has seen between two images, also those that it has kept.
-    async fn free_deleted(&self, before: &ClusterImage, image: &ClusterImage) -> Result<(), String> {
+    async fn free_deleted(&self, before: &ClusterImage, image: &ClusterImage) -> Result<(), Error> {
         for (id, _) in before.departed.of(self.shard.node_id()).filter(|(id, _)| image.topic_by_id(id.topic).is_none())
         {
             let Some(topic) = before.topic_by_id(id.topic) else { continue };
@@ -200,7 +201,7 @@ impl Departures {
     }
 
     /// Frees or keeps what these replicas have left. A partition that fails does not hold up the others.
-    async fn settle(&self, index: u64, batch: &[Departure]) -> Result<(), String> {
+    async fn settle(&self, index: u64, batch: &[Departure]) -> Result<(), Error> {
         let image = self.shard.image();
         let named = batch.iter().filter_map(|(id, _)| Some((*id, image.topic_by_id(id.topic)?.directory.clone())));
         let (mut all, mut failed) = self.find(index, named.collect()).await?;
@@ -209,7 +210,7 @@ impl Departures {
         // A directory that is freed now is missing in the next round, which then forgets its departure.
         let freed = self.free(left).await;
         self.forget(gone.into_iter().map(|(departure, _)| departure).collect()).await?;
-        failed.pop_first().map_or(freed, |(id, why)| Err(format!("{}: {why}", image.partition_name(id))))
+        failed.pop_first().map_or(freed, |(id, why)| Err(why.about(image.partition_name(id))))
     }
 
     /// Keeps all shards from loading the leftovers of a partition; `None` while another deletion of it waits.
@@ -232,7 +233,7 @@ impl Departures {
     }
 
     /// Asks the leader whether its log has the records up to `end`, or has deleted them.
-    async fn is_on_leader(&self, image: &ClusterImage, id: PartitionId, end: Option<LogEnd>) -> Result<bool, String> {
+    async fn is_on_leader(&self, image: &ClusterImage, id: PartitionId, end: Option<LogEnd>) -> Result<bool, Error> {
         let Some(LogEnd { epoch, offset }) = end else { return Ok(true) };
         let (topic, partition) = image.topic_by_id(id.topic).zip(image.partition(id)).ok_or("it was deleted")?;
         let leader = self.shard.address_of(partition.leader).ok_or("it has no leader")?;
@@ -242,16 +243,16 @@ impl Departures {
             .with_partitions(vec![asked.with_current_leader_epoch(partition.leader_epoch.0)]);
         let request = OffsetForLeaderEpochRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
         let response = self.shard.peers.call_alone(&leader, EPOCH_END_VERSION, &request, RESPONSE_WITHIN).await;
-        let response = response.map_err(|error| format!("its leader does not respond: {error}"))?;
+        let response = response.map_err(|error| failure!("its leader does not respond: {error}"))?;
         let found =
             response.topics.first().and_then(|topic| topic.partitions.first()).ok_or("its leader has not named it")?;
         match ErrorCode::from(found.error_code) {
             ErrorCode::None => Ok(found.leader_epoch == epoch.0 && found.end_offset >= offset.0),
-            code => Err(format!("its leader cannot confirm the records: {}", code.text())),
+            code => Err(failure!("its leader cannot confirm the records: {}", code.text())),
         }
     }
 
-    async fn free(&self, left: Found) -> Result<(), String> {
+    async fn free(&self, left: Found) -> Result<(), Error> {
         let mut outcome = Ok(());
         let (image, mut held, mut kept) = (self.shard.image(), Vec::new(), BTreeMap::<String, Vec<String>>::new());
         for (departure @ (id, _), leftovers) in left {
@@ -259,7 +260,7 @@ impl Departures {
                 Ok(()) => match self.is_on_leader(&image, id, leftovers.end).await {
                     Ok(is_there) => is_there.then_some(()).ok_or(Kept::NotOnLeader),
                     Err(why) => {
-                        outcome = Err(format!("{}: {why}", image.partition_name(id)));
+                        outcome = Err(why.about(image.partition_name(id)));
                         continue;
                     }
                 },
@@ -293,7 +294,7 @@ impl Departures {
             let Some(topic) = topic else { continue };
             match self.remove(holds, &topic.directory).await {
                 Ok(()) => freed.push(image.partition_name(id)),
-                Err(why) => outcome = Err(format!("{}: {why}", image.partition_name(id))),
+                Err(why) => outcome = Err(why.about(image.partition_name(id))),
             }
         }
         if !freed.is_empty() {
@@ -305,7 +306,7 @@ impl Departures {
         outcome
     }
 
-    async fn remove(&self, holds: Vec<Hold>, topic: &Arc<str>) -> Result<(), String> {
+    async fn remove(&self, holds: Vec<Hold>, topic: &Arc<str>) -> Result<(), Error> {
         for held in holds {
             self.take_on_all(Step::Remove(held.clone(), None)).await?;
             self.take_on_all(Step::Remove(held, Some(Arc::clone(topic)))).await?;
@@ -313,7 +314,7 @@ impl Departures {
         Ok(())
     }
 
-    async fn forget(&self, gone: Vec<Departure>) -> Result<(), String> {
+    async fn forget(&self, gone: Vec<Departure>) -> Result<(), Error> {
         let disks = self.shard.store.several().map(|own| &own.disks);
         if disks.is_some_and(|disks| disks.configured().any(|(_, dir)| !dir.is_online())) {
             // The offline disk may have these replicas, and the next process needs their departures.
@@ -327,11 +328,11 @@ impl Departures {
     }
 }
 
-fn report(job: &Job, failure: Option<String>) {
+fn report(job: &Job, failure: Option<Error>) {
     match failure {
         None => job.idle(),
         Some(why) => job.waits_for(
-            format_args!("their directories cannot be freed: {}", why.trim_end_matches('.')),
+            format_args!("their directories cannot be freed: {}", why.message().trim_end_matches('.')),
             "check the disks of this broker and of that leader, and the controller quorum",
         ),
     }

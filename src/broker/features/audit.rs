@@ -5,6 +5,7 @@ use bytes::Bytes;
 use coreline_audit::{AuditLog, Destination, Writer};
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome};
 use coreline_config::{BrokerConfig, Endpoint};
+use coreline_formats::Error;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::topic_name::AUDIT_TOPIC;
@@ -103,10 +104,12 @@ impl Destination for ToLeader {
         self.controller.submit_within(&self.runtime, command, WITHIN_MS).await
     }
 
-    async fn append(&self, id: PartitionId, leader: BrokerId, batch: Bytes) -> Result<(), String> {
+    async fn append(&self, id: PartitionId, leader: BrokerId, batch: Bytes) -> Result<(), Error> {
         let address = match &self.shard {
             Some(shard) if shard.node_id() == leader => {
-                return append_as_leader(shard, id, batch, WITHIN, |_| Ok(())).await.map_err(|error| error.message);
+                return append_as_leader(shard, id, batch, WITHIN, |_| Ok(()))
+                    .await
+                    .map_err(|error| error.message.into());
             }
             Some(shard) => shard.address_of(leader),
             None => self.image().brokers.get(&leader).map(|to| Endpoint { host: to.host.clone(), port: to.port }),
@@ -114,12 +117,12 @@ impl Destination for ToLeader {
         let address = address.ok_or("it is not registered")?;
         let has_other_leader = |image: &ClusterImage| image.partition(id).is_none_or(|found| found.leader != leader);
         let sent = self.controller.unless(has_other_leader, self.send(&address, batch)).await;
-        sent.unwrap_or_else(|| Err("it is no longer the leader".to_owned()))
+        sent.unwrap_or_else(|| Err("it is no longer the leader".into()))
     }
 }
 
 impl ToLeader {
-    async fn send(&self, to: &Endpoint, batch: Bytes) -> Result<(), String> {
+    async fn send(&self, to: &Endpoint, batch: Bytes) -> Result<(), Error> {
         let partition = PartitionProduceData::default().with_records(Some(batch));
         let topic =
             TopicProduceData::default().with_name(text(AUDIT_TOPIC).into()).with_partition_data(vec![partition]);

@@ -18,6 +18,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::backup::{BackupCallRequest, BackupCallResponse};
+use coreline_formats::{Error, failure};
 use coreline_io::within;
 use coreline_jobs::Kind;
 use coreline_monitoring::metrics::Family;
@@ -223,10 +224,10 @@ impl Feature for Backups {
                 // The driver has checked the store of its own broker.
                 (Some(brokers), Ok(call)) => match brokers.worker.check_store_for(&call).await {
                     Ok(()) => brokers.call_shards(call).await,
-                    Err(why) => Report::failed(why),
+                    Err(why) => Report::failed(why.into_message()),
                 },
                 (None, _) => disabled(),
-                (_, Err(why)) => Report::failed(why),
+                (_, Err(why)) => Report::failed(why.into_message()),
             };
             codec.respond(BackupCallResponse { error_code: 0, payload: encode(&report) })
         })
@@ -285,17 +286,17 @@ impl Brokers {
         Report::merged(join_all((0..self.shard.shards as u16).map(ShardId).map(of_shard)).await)
     }
 
-    async fn call_broker(&self, broker: BrokerId, call: &Call, timeout: Duration) -> Result<Report, String> {
+    async fn call_broker(&self, broker: BrokerId, call: &Call, timeout: Duration) -> Result<Report, Error> {
         if broker == self.shard.node_id() {
             let report = within(&self.shard.runtime, timeout, Box::pin(self.call_shards(call.clone()))).await;
-            return report.ok_or_else(|| format!("no response within {} s", timeout.as_secs()));
+            return report.ok_or_else(|| failure!("no response within {} s", timeout.as_secs()));
         }
         let to = self.shard.address_of(broker).ok_or("it is not registered")?;
         let request = BackupCallRequest { payload: encode(call) };
         let response =
             self.shard.peers.call_alone(&to, 0, &request, timeout).await.map_err(|error| error.to_string())?;
         if response.error_code != ErrorCode::None.code() {
-            return Err("this broker lacks the permission ClusterAction".to_owned());
+            return Err("this broker lacks the permission ClusterAction".into());
         }
         decode(&response.payload)
     }
@@ -314,8 +315,8 @@ impl Cluster for Brokers {
         defaults::recorded(&self.shard.config, image)
     }
 
-    fn check_store(&self) -> LocalBoxFuture<'_, Result<(), String>> {
-        Box::pin(async { self.tiers.check().await.map_err(|error| error.to_string()) })
+    fn check_store(&self) -> LocalBoxFuture<'_, Result<(), Error>> {
+        Box::pin(async { self.tiers.check().await.map_err(|error| failure!("{error}")) })
     }
 
     fn supersedes(&self, metadata_index: u64) -> bool {
@@ -337,8 +338,8 @@ struct Logs {
 }
 
 impl Logs {
-    fn check_lease(&self, id: PartitionId) -> Result<(), String> {
-        if self.shard.is_in_doubt(id) { Err(IN_DOUBT.to_owned()) } else { Ok(()) }
+    fn check_lease(&self, id: PartitionId) -> Result<(), Error> {
+        if self.shard.is_in_doubt(id) { Err(IN_DOUBT.into()) } else { Ok(()) }
     }
 }
 
@@ -347,8 +348,8 @@ impl Local for Logs {
         self.shard.image()
     }
 
-    fn check_store(&self) -> LocalBoxFuture<'_, Result<(), String>> {
-        let failed = |error| format!("broker {}: {error}", self.shard.node_id());
+    fn check_store(&self) -> LocalBoxFuture<'_, Result<(), Error>> {
+        let failed = |error| failure!("broker {}: {error}", self.shard.node_id());
         Box::pin(async move { self.tiers.check().await.map_err(failed) })
     }
 
@@ -360,7 +361,7 @@ impl Local for Logs {
             .collect()
     }
 
-    fn coordinators(&self) -> LocalBoxFuture<'_, Result<Option<Vec<Quiet>>, String>> {
+    fn coordinators(&self) -> LocalBoxFuture<'_, Result<Option<Vec<Quiet>>, Error>> {
         Box::pin(async {
             let (store, commits) = (&self.shard.store, self.transactions.commits());
             let (mut all, mut written) = (Vec::new(), Vec::new());
@@ -372,7 +373,7 @@ impl Local for Logs {
                 all.push(Quiet { id, epoch: LeaderEpoch(epoch), commits });
                 let Some(end) = store.log(id).appended_end() else {
                     // Its disk is offline, or it switches to another one while a commit may still be in progress.
-                    return store.log(id).load_end_offsets().await.map(|_| None).map_err(|error| error.message);
+                    return store.log(id).load_end_offsets().await.map(|_| None).map_err(|error| error.message.into());
                 };
                 written.push((id, end));
             }
@@ -390,7 +391,7 @@ impl Local for Logs {
         })
     }
 
-    fn ends(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<Ends, String>> {
+    fn ends(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<Ends, Error>> {
         Box::pin(async move {
             // This fails while a new leader's high watermark is behind that of its predecessor.
             let latest = OffsetQuery::Latest(Isolation::ReadUncommitted);
@@ -405,7 +406,7 @@ impl Local for Logs {
         self.shard.store.log(id).defer_compaction()
     }
 
-    fn facts(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<LogFacts, String>> {
+    fn facts(&self, id: PartitionId, epoch: LeaderEpoch) -> LocalBoxFuture<'_, Result<LogFacts, Error>> {
         Box::pin(async move {
             let store = &self.shard.store;
             let bytes = store.log(id).size().await.map_err(|error| error.message)?;
@@ -415,24 +416,24 @@ impl Local for Logs {
         })
     }
 
-    fn read(&self, id: PartitionId, epoch: LeaderEpoch, offset: i64) -> LocalBoxFuture<'_, Result<Bytes, String>> {
+    fn read(&self, id: PartitionId, epoch: LeaderEpoch, offset: i64) -> LocalBoxFuture<'_, Result<Bytes, Error>> {
         let (offset, isolation, current_leader_epoch) = (Offset(offset), Isolation::ReadUncommitted, Some(epoch));
         let request =
             ReadRequest { offset, max_bytes: READ_BYTES, at_least_one: true, isolation, current_leader_epoch };
         Box::pin(async move {
             let read = self.shard.store.log(id).read(request).await.map_err(|error| error.message)?;
             if read.records.is_empty() && read.behind {
-                return Err(format!("the records at offset {offset} cannot be read now"));
+                return Err(failure!("the records at offset {offset} cannot be read now"));
             }
             Ok(read.records.concat().into())
         })
     }
 
-    fn removed_end(&self, id: PartitionId) -> LocalBoxFuture<'_, Result<i64, String>> {
+    fn removed_end(&self, id: PartitionId) -> LocalBoxFuture<'_, Result<i64, Error>> {
         Box::pin(async move { Ok(self.shard.store.log(id).removed_end().await.map_err(|error| error.message)?.0) })
     }
 
-    fn upload_tiered(&self, id: PartitionId, _: i64) -> LocalBoxFuture<'_, Result<LogFacts, String>> {
+    fn upload_tiered(&self, id: PartitionId, _: i64) -> LocalBoxFuture<'_, Result<LogFacts, Error>> {
         Box::pin(async move {
             let manifest = self.tiers.uploaded(id).await.map_err(|error| error.to_string())?;
             Ok(LogFacts {

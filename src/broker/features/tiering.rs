@@ -10,6 +10,7 @@ use coreline_config::tiering::{URL, generation, is_enabled};
 use coreline_config::{Key, keys};
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use coreline_formats::log::retention::{LocalFacts, Policy};
+use coreline_formats::{Error, failure};
 use coreline_io::objects::{ObjectError, SharedObjectStore};
 use coreline_io::{Monotonic, TaskGroup, within};
 use coreline_node::Shard;
@@ -55,7 +56,7 @@ impl Feature for Tiering {
 ///
 /// # Errors
 /// Why the node must not start.
-pub(crate) fn start(shard: &Rc<Shard>, store: Option<SharedObjectStore>) -> Result<(), String> {
+pub(crate) fn start(shard: &Rc<Shard>, store: Option<SharedObjectStore>) -> Result<(), Error> {
     let (runtime, image) = (&shard.runtime, shard.image());
     let Some(store) = store else {
         shard.store.use_tiers(None, runtime);
@@ -90,7 +91,7 @@ pub(crate) fn start(shard: &Rc<Shard>, store: Option<SharedObjectStore>) -> Resu
 ///
 /// # Errors
 /// Why the node must not start.
-pub(crate) async fn check_at_startup(shard: &Shard) -> Result<(), String> {
+pub(crate) async fn check_at_startup(shard: &Shard) -> Result<(), Error> {
     let (runtime, Some(tiers)) = (&shard.runtime, shard.store.tiers()) else { return Ok(()) };
     let obstacle = async || {
         let checking = Box::pin(tiers.obstacle_to_start(shard.image().topic_count() > 0));
@@ -120,7 +121,7 @@ pub(crate) async fn check_at_startup(shard: &Shard) -> Result<(), String> {
             tracing::info!("this cluster is a rehearsal: it reads the object store, and never changes it");
         }
         Ok(None) => tracing::info!("tiered storage is available"),
-        Ok(Some(why)) => return Err(format!("{URL}: the object store cannot be used: {why}")),
+        Ok(Some(why)) => return Err(failure!("{URL}: the object store cannot be used: {why}")),
         Err(error) => tracing::warn!("tiered storage is not available yet; will retry: {error}"),
     }
     Ok(())

@@ -145,7 +145,7 @@ fn check_upsertion(upsertion: &ScramCredentialUpsertion) -> Result<ScramAlterati
         return unacceptable("The salt must be neither empty nor too long");
     }
     if let Err(why) = hash.check_salted(salted_password) {
-        return unacceptable(&why);
+        return unacceptable(why.message());
     }
     let salted_password = Secret::new(salted_password.to_vec());
     let credential = ScramCredential::from_salted(hash, &salted_password, salt.to_vec(), iterations);

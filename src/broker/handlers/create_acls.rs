@@ -124,7 +124,7 @@ fn acl(asked: &AclCreation) -> Result<Acl, CommandError> {
                  the principal name)"
             ))
         })?,
-        host: check_host(&asked.host).map(|()| asked.host.to_string()).map_err(invalid)?,
+        host: check_host(&asked.host).map(|()| asked.host.to_string()).map_err(|why| invalid(why.into_message()))?,
     })
 }
 

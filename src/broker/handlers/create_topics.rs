@@ -10,6 +10,7 @@ use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::topic_name;
+use coreline_formats::{Error, failure};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -74,7 +75,7 @@ fn check(
         return Ok(topic);
     }
     check_settings(node, image, asked, &topic)
-        .map_err(|message| CommandError::new(ErrorCode::InvalidConfig, message))?;
+        .map_err(|why| CommandError::new(ErrorCode::InvalidConfig, why.into_message()))?;
     Ok(topic)
 }
 
@@ -111,10 +112,10 @@ fn check_settings(
     image: &ClusterImage,
     asked: &CreatableTopic,
     topic: &NewTopic,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let null: Vec<&str> = asked.configs.iter().filter(|c| c.value.is_none()).map(|c| c.name.as_str()).collect();
     if !null.is_empty() {
-        return Err(format!("Null value not supported for topic configs: {}", null.join(",")));
+        return Err(failure!("Null value not supported for topic configs: {}", null.join(",")));
     }
     if !topic.configs.is_empty() {
         let dynamic = dynamic_values(image, node.node_id());

@@ -38,7 +38,7 @@ pub(crate) async fn handle(
         Some(None) => response.errors.push("metrics: the node is starting or shutting down".to_owned()),
         None => response.errors.push(format!("metrics: {}", late())),
     }
-    match within(node.runtime, PART_WITHIN, process_files(node.config)).await.unwrap_or_else(|| Err(late())) {
+    match within(node.runtime, PART_WITHIN, process_files(node.config)).await.unwrap_or_else(|| Err(late().into())) {
         Ok(files) => response.files.extend(files),
         Err(why) => response.errors.push(format!("log and host facts: {why}")),
     }

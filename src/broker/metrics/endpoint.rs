@@ -14,6 +14,7 @@ use bytes::Bytes;
 use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_config::{BrokerConfig, METRICS_TOKEN, keys};
 use coreline_controller::QuorumStatus;
+use coreline_formats::Error;
 use coreline_formats::ids::BrokerId;
 use coreline_io::sync::{Notify, Semaphore};
 use coreline_io::{Runtime, TaskGroup, within};
@@ -294,12 +295,12 @@ impl Endpoint {
 
     /// Checks that the node serves clients, and if asked also that another node may be restarted: this one takes part in
     /// the metadata, and its partitions have all their replicas. A controller alone has no partitions.
-    async fn check(&self, serving: &Serving, for_restart: bool) -> Result<(), String> {
+    async fn check(&self, serving: &Serving, for_restart: bool) -> Result<(), Error> {
         if serving.broker.as_ref().is_some_and(|broker| broker.shard.shutdown.is_requested()) {
-            return Err("the node is shutting down".to_owned());
+            return Err("the node is shutting down".into());
         }
         if let Some(problem) = serving.problems().await.into_iter().find(Problem::stops_serving) {
-            return Err(problem.message(&serving.config.data_dir));
+            return Err(problem.message(&serving.config.data_dir).into());
         }
         if !for_restart {
             return Ok(());

@@ -4,6 +4,7 @@ use coreline_cluster::controller::credential_encryption::forgotten_key;
 use coreline_cluster::stalls::Thresholds;
 use coreline_cluster::stalls::self_check::Symptom;
 use coreline_config::keys;
+use coreline_formats::Error;
 use coreline_formats::protocol::describe_health::SLOW_DISK;
 use coreline_io::{Monotonic, within};
 use coreline_node::Shard;
@@ -173,10 +174,10 @@ pub(crate) async fn problems_of_broker(shard: &Shard) -> Vec<Problem> {
 ///
 /// # Errors
 /// A core does not respond.
-pub(crate) async fn has_full_disk(shard: &Shard) -> Result<bool, String> {
+pub(crate) async fn has_full_disk(shard: &Shard) -> Result<bool, Error> {
     let problems = problems_of_broker(shard).await;
     match problems.first() {
-        Some(stopped @ Problem::StoppedCore(_)) => Err(stopped.message(&shard.config.data_dir)),
+        Some(stopped @ Problem::StoppedCore(_)) => Err(stopped.message(&shard.config.data_dir).into()),
         _ => {
             let is_full = |found: &Problem| {
                 matches!(found, Problem::FullDisk | Problem::LogDir { trouble: Trouble::Full, is_last: true, .. })

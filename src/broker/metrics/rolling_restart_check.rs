@@ -9,6 +9,7 @@ use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_cluster::controller::{ClusterImage, PartitionImage, Shortfall};
 use coreline_controller::QuorumStatus;
 use coreline_formats::ids::BrokerId;
+use coreline_formats::{Error, failure};
 use coreline_io::Runtime;
 
 /// A node whose metadata have been behind for longer does not know which replicas are in sync.
@@ -19,20 +20,20 @@ const METADATA_LAG_MAX_MS: u64 = 5000;
 ///
 /// # Errors
 /// What is missing.
-pub(super) fn takes_part(quorum: &QuorumStatus) -> Result<(), String> {
+pub(super) fn takes_part(quorum: &QuorumStatus) -> Result<(), Error> {
     if !quorum.has_caught_up || quorum.lag_ms > METADATA_LAG_MAX_MS {
         let seconds = quorum.lag_ms as f64 / 1000.0;
-        return Err(format!("this node has been behind the cluster metadata for {seconds:.1} s"));
+        return Err(failure!("this node has been behind the cluster metadata for {seconds:.1} s"));
     }
     if quorum.has_old_vote {
         let message = "this node is still registered as a voter with its previous data directory; if this persists, \
                        run coreline quorum remove, and then coreline quorum add";
-        return Err(message.to_owned());
+        return Err(message.into());
     }
     if quorum.is_unreached {
         let message = "the active controller cannot reach this node, so it does not count toward the quorum: check \
                        its controller listener, or run coreline quorum remove if it is no longer a controller";
-        return Err(message.to_owned());
+        return Err(message.into());
     }
     Ok(())
 }
@@ -48,7 +49,7 @@ pub(super) async fn is_replicated(
     image: &ClusterImage,
     (here, of_node): (BrokerId, ElectionSettings),
     history: &History,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let now = runtime.now();
     let is_gone = |id| history.is_gone(id, image, now);
     let (mut first, mut count, mut shortfall) = (None, 0, None);
@@ -66,14 +67,14 @@ pub(super) async fn is_replicated(
     let help = "coreline status lists the affected topics";
     match (first, count) {
         (None, _) => shortfall.map_or(Ok(()), |shortfall| {
-            Err(format!(
+            Err(failure!(
                 "a partition refuses writes although all its replicas are in sync ({shortfall}); check broker.rack, \
                  reassign the partition, or run coreline rack lower; {help}"
             ))
         }),
-        (Some(late), 1) => Err(format!("a replica on broker {late} is not in sync yet; {help}")),
+        (Some(late), 1) => Err(failure!("a replica on broker {late} is not in sync yet; {help}")),
         (Some(late), _) => {
-            Err(format!("replicas of {count} partitions are not in sync yet, such as one on broker {late}; {help}"))
+            Err(failure!("replicas of {count} partitions are not in sync yet, such as one on broker {late}; {help}"))
         }
     }
 }
@@ -177,7 +178,7 @@ mod tests {
         assert_eq!(check(&["a", "a"], &[1, 2], 2), Ok(()), "rack b is gone");
         for third in ["a", ""] {
             let why = check(&["a", "a", third], &[1, 2, 3], 2).expect_err("broker 3 has left rack b");
-            assert!(why.contains("min.insync.racks=2, racks in sync: 1"), "{why}");
+            assert!(why.message().contains("min.insync.racks=2, racks in sync: 1"), "{why}");
         }
     }
 
@@ -215,7 +216,7 @@ mod tests {
         assert_eq!(check(vec![partition(&[1, 2])]), Ok(()));
         for late in 1..3 {
             let why = check(vec![partition(&[1]); late]).expect_err("broker 2 is late");
-            assert!(why.contains("on broker 2") && !why.contains("secrets"), "{why}");
+            assert!(why.message().contains("on broker 2") && !why.message().contains("secrets"), "{why}");
         }
     }
 }

@@ -3,6 +3,7 @@
 
 use super::timing::Workload;
 use coreline_formats::protocol::self_test::{Measurement, Step};
+use coreline_formats::{Error, failure};
 use coreline_io::{BLOCK, File, IoErrorKind, IoResult, OpenOptions, Runtime};
 use std::path::Path;
 use std::slice::from_ref;
@@ -24,17 +25,17 @@ pub(super) async fn measure(
     step: Step,
     directory: &Path,
     duration: Duration,
-) -> Result<Measurement, String> {
+) -> Result<Measurement, Error> {
     let free_bytes = runtime.free_bytes(directory).await.map_err(|error| error.to_string())?;
     if free_bytes < FREE_BYTES_MIN {
-        return Err(format!("{} MiB are free, and the test needs {} MiB", free_bytes >> 20, FREE_BYTES_MIN >> 20));
+        return Err(failure!("{} MiB are free, and the test needs {} MiB", free_bytes >> 20, FREE_BYTES_MIN >> 20));
     }
     let file = open_unlinked(runtime, &directory.join(FILE_NAME)).await.map_err(|error| error.to_string())?;
     let measured = match step {
         Step::Fsync => fsync_latency(runtime, &file, duration).await,
         _ => throughput(runtime, &file, WRITE_FILE_BYTES_MAX.min(free_bytes / 8), duration).await,
     };
-    let closed = file.close().await.map_err(|error| error.to_string());
+    let closed = file.close().await.map_err(|error| failure!("{error}"));
     measured.and_then(|measurement| closed.map(|()| measurement))
 }
 
@@ -46,20 +47,15 @@ async fn open_unlinked(runtime: &Runtime, path: &Path) -> IoResult<File> {
     }
 }
 
-async fn fsync_latency(runtime: &Runtime, file: &File, duration: Duration) -> Result<Measurement, String> {
-    let write = async |offset, data| file.write_and_sync(offset, from_ref(&data)).await.map_err(|e| e.to_string());
+async fn fsync_latency(runtime: &Runtime, file: &File, duration: Duration) -> Result<Measurement, Error> {
+    let write = async |offset, data| file.write_and_sync(offset, from_ref(&data)).await.map_err(|e| failure!("{e}"));
     write(0, WRITE.data(runtime.next_u64())).await?;
     let block = FSYNC.data(runtime.next_u64());
     let offset = |number: u64| number * FSYNC.bytes as u64 % FSYNC_FILE_BYTES;
     FSYNC.repeat(runtime, duration, async |number| write(offset(number), block.clone()).await).await
 }
 
-async fn throughput(
-    runtime: &Runtime,
-    file: &File,
-    file_bytes: u64,
-    duration: Duration,
-) -> Result<Measurement, String> {
+async fn throughput(runtime: &Runtime, file: &File, file_bytes: u64, duration: Duration) -> Result<Measurement, Error> {
     let (data, size) = (WRITE.data(runtime.next_u64()), WRITE.bytes as u64);
     // Some file systems serialize the writes that extend a file.
     file.truncate(file_bytes).await.map_err(|error| error.to_string())?;
@@ -67,7 +63,7 @@ async fn throughput(
         file.write_at(number % (file_bytes / size) * size, from_ref(&data)).await?;
         file.sync_data().await
     };
-    WRITE.repeat(runtime, duration, async |number| write(number).await.map_err(|error| error.to_string())).await
+    WRITE.repeat(runtime, duration, async |number| write(number).await.map_err(|error| failure!("{error}"))).await
 }
 
 #[cfg(test)]
@@ -83,7 +79,7 @@ mod tests {
         world.block_on(runtime.create_dir_all(directory)).expect("created");
         machine.set_disk_capacity(Some(FREE_BYTES_MIN / 2));
         let refused = world.block_on(measure(&runtime, Step::Write, directory, Duration::from_secs(1)));
-        assert!(refused.as_ref().is_err_and(|why| why.ends_with("the test needs 64 MiB")), "{refused:?}");
+        assert!(refused.as_ref().is_err_and(|why| why.message().ends_with("the test needs 64 MiB")), "{refused:?}");
         assert_eq!(machine.files(), []);
     }
 }

@@ -86,5 +86,5 @@ async fn measure(shard: &Shard, step: Step, target: i32, duration: Duration) -> 
         return Err(CommandError::new(ErrorCode::KafkaStorageError, "the log directory is offline".to_owned()));
     }
     let measured = disk::measure(&shard.runtime, step, directory, duration).await;
-    measured.map_err(|why| CommandError::new(ErrorCode::KafkaStorageError, why))
+    measured.map_err(|why| CommandError::new(ErrorCode::KafkaStorageError, why.into_message()))
 }

@@ -3,6 +3,7 @@
 
 use super::timing::Workload;
 use coreline_formats::error_code::{CommandError, ErrorCode};
+use coreline_formats::failure;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::self_test::{Measurement, SelfTestRequest, Step};
 use coreline_node::Shard;
@@ -29,8 +30,8 @@ pub(super) async fn measure(
     let request = SelfTestRequest { step: Step::Receive as i8, payload, ..SelfTestRequest::default() };
     let send = async |_| match connection.call(0, &request, RESPONSE_WITHIN).await {
         Ok(response) if response.error_code == 0 => Ok(()),
-        Ok(response) => Err(format!("{address}: {}", response.error_message.unwrap_or_default())),
-        Err(error) => Err(format!("{address}: {error}")),
+        Ok(response) => Err(failure!("{address}: {}", response.error_message.unwrap_or_default())),
+        Err(error) => Err(failure!("{address}: {error}")),
     };
-    workload.repeat(&shard.runtime, duration, send).await.map_err(failed)
+    workload.repeat(&shard.runtime, duration, send).await.map_err(|why| failed(why.into_message()))
 }

@@ -1,6 +1,7 @@
 //! Repeats an operation for a while, and summarizes its latencies.
 
 use bytes::Bytes;
+use coreline_formats::Error;
 use coreline_formats::protocol::self_test::Measurement;
 use coreline_io::Runtime;
 use coreline_node::metrics::signed;
@@ -39,8 +40,8 @@ impl Workload {
         self,
         runtime: &Runtime,
         duration: Duration,
-        operation: impl AsyncFn(u64) -> Result<(), String>,
-    ) -> Result<Measurement, String> {
+        operation: impl AsyncFn(u64) -> Result<(), Error>,
+    ) -> Result<Measurement, Error> {
         let (began, next, latencies) = (runtime.now(), Cell::new(0), RefCell::new(Vec::new()));
         let lane = async || {
             while next.get() == 0 || next.get() < OPERATIONS_MAX && runtime.now().since(began) < duration {
@@ -48,7 +49,7 @@ impl Workload {
                 operation(next.replace(next.get() + 1)).await?;
                 latencies.borrow_mut().push(runtime.now().nanos - started.nanos);
             }
-            Ok::<(), String>(())
+            Ok::<(), Error>(())
         };
         try_join_all((0..self.concurrency).map(|_| lane())).await?;
         let (nanos, mut latencies) = (runtime.now().nanos - began.nanos, latencies.take());

@@ -15,6 +15,7 @@ use coreline_cluster::settings::dynamic_values;
 use coreline_config::shared_defaults::{self, Admitted, BrokerDefaults, COPY, FILE};
 use coreline_config::{AUTHORIZER_KEY, BrokerConfig, Endpoint};
 use coreline_controller::Controller;
+use coreline_formats::Error;
 use coreline_formats::ids::BrokerId;
 use coreline_io::{IoErrorKind, IoResult, Runtime, TaskGroup, within};
 use coreline_node::Shard;
@@ -48,7 +49,7 @@ pub(super) async fn recall(rt: &Runtime, config: &BrokerConfig) -> Result<(), Se
     };
     let (file, copy) = (read(FILE).await?, read(COPY).await?);
     let inherited = shared_defaults::read(&config.data_dir, file.as_deref(), copy.as_deref());
-    let inherited = inherit(config, inherited.map_err(refused)?);
+    let inherited = inherit(config, inherited.map_err(ServerError::configuration)?);
     let text = shared_defaults::encode(&inherited);
     // An earlier release, an import or an operator has written the file otherwise.
     if inherited.is_empty() || [file, copy].iter().all(|found| found.as_deref() == Some(text.as_bytes())) {
@@ -64,10 +65,6 @@ pub(super) async fn recall(rt: &Runtime, config: &BrokerConfig) -> Result<(), Se
 async fn save(rt: &Runtime, config: &BrokerConfig, text: &str) -> IoResult<()> {
     rt.write_file_atomic(&config.data_dir.join(FILE), text.as_bytes()).await?;
     rt.write_file_atomic(&config.data_dir.join(COPY), text.as_bytes()).await
-}
-
-fn refused(message: String) -> ServerError {
-    ServerError::new(ExitReason::Configuration, message)
 }
 
 /// Takes values over, and logs those that count. Returns all that the broker has taken over.
@@ -105,7 +102,7 @@ pub(super) async fn adopt(
     let (path, mut told) = (config.data_dir.join(FILE), String::new());
     let (image, others) = loop {
         let problem = match newest_image(rt, handle).await {
-            Err(problem) => problem,
+            Err(problem) => problem.into_message(),
             Ok(image) => {
                 let (others, problems) = ask_brokers(rt, node, &image).await;
                 if !others.is_empty() || problems.is_empty() {
@@ -137,7 +134,7 @@ pub(super) async fn adopt(
         rt.sleep(RETRY).await;
     };
     let Admitted { taken, warning } =
-        shared_defaults::admit(config, dynamic_values(&image, me), &others).map_err(refused)?;
+        shared_defaults::admit(config, dynamic_values(&image, me), &others).map_err(ServerError::configuration)?;
     warning.iter().for_each(|warning| tracing::warn!("{warning}"));
     keep(rt, config, &taken).await.map(|()| false).map_err(|error| data_dir_error(config, &error))
 }
@@ -180,7 +177,11 @@ pub(super) async fn adopt_later(rt: &Runtime, node: &Node, handle: &ControllerHa
 /// Refuses a node that would drop a protection of its cluster. No other node is asked, because this one may be the first to start.
 pub(super) fn check_protections(config: &BrokerConfig, image: &ClusterImage) -> Result<(), ServerError> {
     let reasons = Protections::of(image).dropped_by(config);
-    if reasons.is_empty() { Ok(()) } else { Err(refused(reasons.join(". Besides, "))) }
+    if reasons.is_empty() {
+        Ok(())
+    } else {
+        Err(ServerError::new(ExitReason::Configuration, reasons.join(". Besides, ")))
+    }
 }
 
 /// Refuses a broker whose file would make a protected topic lose records sooner than at its last startup, and notes what it has now.
@@ -195,7 +196,7 @@ pub(super) async fn check_retention(
         // One that cannot be read counts as corrupt.
         note => Some(note.unwrap_or_default()),
     };
-    protections::check_retention(image, config, note.as_deref()).map_err(refused)?;
+    protections::check_retention(image, config, note.as_deref()).map_err(ServerError::configuration)?;
     note_retention(rt, config).await;
     Ok(())
 }
@@ -228,7 +229,7 @@ pub(super) async fn check_backups(rt: &Runtime, node: &Node, image: &ClusterImag
         return Ok(());
     }
     let (others, _) = ask_brokers(rt, node, image).await;
-    shared_defaults::readmit(config, dynamic, &others).map_err(refused)
+    shared_defaults::readmit(config, dynamic, &others).map_err(ServerError::configuration)
 }
 
 /// Checks a dedicated controller once it has current metadata. It must vote before, or there might never be any.
@@ -253,7 +254,7 @@ fn must_wait(image: &ClusterImage, me: BrokerId) -> bool {
 }
 
 /// Returns metadata with all that was committed before the call, or what to wait for.
-async fn newest_image(rt: &Runtime, handle: &ControllerHandle) -> Result<Arc<ClusterImage>, String> {
+async fn newest_image(rt: &Runtime, handle: &ControllerHandle) -> Result<Arc<ClusterImage>, Error> {
     let quorum = handle.call_quorum_within(rt, QuorumCall::Describe, LEADER_WITHIN).await;
     let committed = quorum.map_err(|error| error.message)?.committed;
     let received = async {
@@ -262,7 +263,7 @@ async fn newest_image(rt: &Runtime, handle: &ControllerHandle) -> Result<Arc<Clu
         }
     };
     let received = within(rt, RESPONSE_WITHIN, received).await;
-    received.map(|()| handle.image()).ok_or_else(|| "this node has not received the metadata yet".to_owned())
+    received.map(|()| handle.image()).ok_or_else(|| "this node has not received the metadata yet".into())
 }
 
 /// Asks the active brokers, or all if none is active. Returns the defaults of those that respond, and why the others do not.

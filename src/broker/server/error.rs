@@ -3,6 +3,7 @@
 use crate::open_listeners::Refused;
 use coreline_config::BrokerConfig;
 use coreline_controller::ControllerError;
+use coreline_formats::Error;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_io::{IoError, IoErrorKind};
 use coreline_node::fatal::ExitReason;
@@ -27,6 +28,11 @@ impl From<Refused> for ServerError {
 impl ServerError {
     pub(super) fn new(reason: ExitReason, message: impl Into<String>) -> Self {
         Self { reason, message: message.into() }
+    }
+
+    /// Returns the error for settings with which the node must not run.
+    pub(super) fn configuration(why: Error) -> Self {
+        Self::new(ExitReason::Configuration, why.into_message())
     }
 }
 

@@ -101,9 +101,8 @@ pub(super) async fn open(
     controller: ControllerHandle,
     ports: &[u16],
 ) -> Result<Rc<Shard>, ServerError> {
-    let cores = CoreBrokers::from_config(&node.config, ctx.shards)
-        .map_err(|message| ServerError::new(ExitReason::Configuration, message))?;
-    node.config.check_backups().map_err(|message| ServerError::new(ExitReason::Configuration, message))?;
+    let cores = CoreBrokers::from_config(&node.config, ctx.shards).map_err(ServerError::configuration)?;
+    node.config.check_backups().map_err(ServerError::configuration)?;
     let image = controller.image();
     let jobs = Jobs::new(ctx.runtime.clone());
     let store = open_stores(ctx, node, &image, &jobs).await.map_err(|e| store_error(&e))?;
@@ -199,5 +198,5 @@ pub(super) async fn open(
         }));
     }
     let started = crate::features::tiering::start(&shard, node.object_store.clone());
-    started.map(|()| shard).map_err(|message| ServerError::new(ExitReason::Configuration, message))
+    started.map(|()| shard).map_err(ServerError::configuration)
 }

@@ -2,6 +2,7 @@
 //! a client's time: the queue is bounded, and what does not fit is dropped and counted.
 
 use coreline_config::{BrokerConfig, keys};
+use coreline_formats::{Error, failure};
 use coreline_http_client::{BlockingClient, Via};
 use coreline_io::TaskGroup;
 use coreline_monitoring::telemetry::{PUSH_BYTES_MAX, Sender, decompressed, otlp};
@@ -125,7 +126,7 @@ impl Exporter {
         (body, count)
     }
 
-    fn export(&mut self, body: Vec<u8>) -> Result<(), String> {
+    fn export(&mut self, body: Vec<u8>) -> Result<(), Error> {
         let client = self.client.take().map_or_else(|| self.new_client(), Ok)?;
         let mut request = request_to(&self.url).method("POST").header("content-type", "application/x-protobuf");
         if let Some(secret) = self.config.explicit(keys::TELEMETRY_OTLP_AUTHORIZATION.name) {
@@ -133,13 +134,13 @@ impl Exporter {
         }
         let response = client.send(request, body.into(), Via::Direct).map_err(|error| in_words(&error))?;
         if !response.status().is_success() {
-            return Err(format!("the response has status {}", response.status()));
+            return Err(failure!("the response has status {}", response.status()));
         }
         self.client = Some(client);
         Ok(())
     }
 
-    fn new_client(&self) -> Result<BlockingClient, String> {
+    fn new_client(&self) -> Result<BlockingClient, Error> {
         let ca_file = self.config.explicit(keys::TELEMETRY_OTLP_CA_FILE.name);
         let setting = |key: &str| match key {
             "ssl.truststore.location" => ca_file.map(str::to_owned),

@@ -1,7 +1,7 @@
 //! The flags of `coreline acl` and `kafka-acls`, and the ACLs that they stand for, with Kafka's rules and messages.
 
-use crate::failure::Failure;
 use coreline_client::acls::{Bindings, Entry, Pattern, Resource};
+use coreline_formats::{Error, failure};
 use coreline_security::acl_binding::{CLUSTER_NAME, Operation, Permission, ResourceKind, WILDCARD};
 use std::collections::BTreeSet;
 
@@ -68,7 +68,7 @@ pub(crate) struct EntryFlags {
 }
 
 /// Refuses the flags in `others`, because `flag` is set.
-pub(crate) fn check_excluded(args: &EntryFlags, flag: &str, others: &[&str]) -> Result<(), Failure> {
+pub(crate) fn check_excluded(args: &EntryFlags, flag: &str, others: &[&str]) -> Result<(), Error> {
     let has = |flag: &str| match flag {
         "producer" => args.producer,
         "consumer" => args.consumer,
@@ -79,14 +79,14 @@ pub(crate) fn check_excluded(args: &EntryFlags, flag: &str, others: &[&str]) -> 
         _ => !args.deny_principal.is_empty(),
     };
     match others.iter().find(|other| has(other)) {
-        Some(other) => Err(Failure::Plain(format!("Option \"[{flag}]\" can't be used with option \"[{other}]\""))),
+        Some(other) => Err(Error::usage(format!("Option \"[{flag}]\" can't be used with option \"[{other}]\""))),
         None => Ok(()),
     }
 }
 
 /// Checks that the flags about resources and those about their ACLs fit together.
-pub(crate) fn check_flags(named: &ResourceFlags, args: &EntryFlags) -> Result<(), Failure> {
-    let wrong = |why: &str| Err(Failure::Plain(why.to_owned()));
+pub(crate) fn check_flags(named: &ResourceFlags, args: &EntryFlags) -> Result<(), Error> {
+    let wrong = |why: &str| Err(Error::usage(why));
     for (role, _) in [("producer", args.producer), ("consumer", args.consumer)].iter().filter(|(_, is_set)| *is_set) {
         check_excluded(args, role, &["operation", "deny-principal", "deny-host"])?;
     }
@@ -137,26 +137,22 @@ fn cluster() -> Resource {
 }
 
 /// Returns the ACLs to add or to remove. Resources without any are those of which all are removed.
-pub(crate) fn entries_by_resource(
-    named: &ResourceFlags,
-    args: &EntryFlags,
-    is_added: bool,
-) -> Result<Bindings, Failure> {
+pub(crate) fn entries_by_resource(named: &ResourceFlags, args: &EntryFlags, is_added: bool) -> Result<Bindings, Error> {
     use Operation::{Create, Describe, IdempotentWrite, Read, Write};
     let pattern = named.resource_pattern_type;
     if is_added && !matches!(pattern, Pattern::Literal | Pattern::Prefixed) {
         let pattern = Pattern::name_of(pattern as i8);
         let why = format!("A '--resource-pattern-type' value of '{pattern}' is not valid when adding acls.");
-        return Err(Failure::Plain(why));
+        return Err(Error::usage(why));
     }
     let resources = resources(named, args.idempotent);
     if resources.is_empty() {
         let why = "You must provide at least one resource: --topic <topic> or --cluster or --group <group> or \
                    --delegation-token <Delegation Token ID>";
-        return Err(Failure::Plain(why.to_owned()));
+        return Err(Error::usage(why));
     }
     let mut found = Bindings::new();
-    let mut add = |resource: &Resource, operations: &[Operation]| -> Result<(), Failure> {
+    let mut add = |resource: &Resource, operations: &[Operation]| -> Result<(), Error> {
         let codes: Vec<i8> = operations.iter().map(|operation| operation.code()).collect();
         found.entry(resource.clone()).or_default().extend(entries(args, &codes)?);
         Ok(())
@@ -188,7 +184,7 @@ pub(crate) fn entries_by_resource(
     check_operations(&found)?;
     if is_added && found.values().any(BTreeSet::is_empty) {
         let why = "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.";
-        return Err(Failure::Plain(why.to_owned()));
+        return Err(Error::usage(why));
     }
     Ok(found)
 }
@@ -200,7 +196,7 @@ fn operation(name: &str) -> i8 {
 }
 
 /// Returns what the flags say of some operations: for each principal, host and operation.
-fn entries(args: &EntryFlags, operations: &[i8]) -> Result<BTreeSet<Entry>, String> {
+fn entries(args: &EntryFlags, operations: &[i8]) -> Result<BTreeSet<Entry>, Error> {
     let mut found = BTreeSet::new();
     for (principals, hosts, permission) in [
         (&args.allow_principal, &args.allow_host, Permission::Allow),
@@ -223,22 +219,22 @@ fn entries(args: &EntryFlags, operations: &[i8]) -> Result<BTreeSet<Entry>, Stri
 }
 
 /// Checks that principals have a type and a name.
-pub(crate) fn parse_principals(texts: &[String]) -> Result<BTreeSet<String>, String> {
+pub(crate) fn parse_principals(texts: &[String]) -> Result<BTreeSet<String>, Error> {
     let parse = |text: &String| match text.trim() {
         text if text.contains(':') => Ok(text.to_owned()),
-        text => Err(format!("expected a string in format principalType:principalName but got {text}")),
+        text => Err(failure!("expected a string in format principalType:principalName but got {text}")),
     };
     texts.iter().map(parse).collect()
 }
 
-fn check_operations(found: &Bindings) -> Result<(), Failure> {
+fn check_operations(found: &Bindings) -> Result<(), Error> {
     for (resource, entries) in found {
         let kind = ResourceKind::from_code(resource.kind).expect("of a flag");
         let supported = || std::iter::once(&Operation::All).chain(kind.operations());
         if entries.iter().any(|entry| !supported().any(|known| known.code() == entry.operation)) {
             let names: Vec<&str> = supported().map(|operation| operation.name()).collect();
             let why = format!("ResourceType {} only supports operations [{}]", kind.name(), names.join(", "));
-            return Err(Failure::Plain(why));
+            return Err(Error::usage(why));
         }
     }
     Ok(())

@@ -13,6 +13,7 @@ use coreline_connection::{Client, ConnectOptions};
 use coreline_desired_state::access::{Rights, User, dormant_denial};
 use coreline_desired_state::plan::{Edits, Plan};
 use coreline_desired_state::state::{File, Item, Problem, State};
+use coreline_formats::Error;
 use coreline_formats::protocol::describe_connections::DescribeConnectionsRequest;
 use coreline_security::Principal;
 use coreline_security::acl_binding::Operation;
@@ -38,7 +39,7 @@ pub(super) fn check(
     (file, now): (&File, &State),
     plan: &Plan,
     named: Option<&Principal>,
-) -> Result<Findings, String> {
+) -> Result<Findings, Error> {
     let mut found = Findings { problems: plan.problems.clone(), ..Findings::default() };
     if now.acls.is_none() && file.state.acls.as_ref().is_some_and(|acls| !acls.is_empty()) {
         let why = "the cluster has no authorizer: set authorizer.class.name on all nodes, or remove the section acls";
@@ -56,9 +57,9 @@ pub(super) fn check(
     for acl in file.state.acls.iter().flatten() {
         let problem = |why: String| file.problem(&Item::Acl(acl.clone()), why);
         match acl_mistakes::check(acl) {
-            Err(why) if plan.added_acls.contains(acl) => found.problems.push(problem(why)),
+            Err(why) if plan.added_acls.contains(acl) => found.problems.push(problem(why.into_message())),
             // An export of the cluster must stay applicable.
-            Err(why) => found.warnings.push(problem(why)),
+            Err(why) => found.warnings.push(problem(why.into_message())),
             Ok(()) => match dormant_denial(acl).filter(|_| are_groups_off) {
                 Some(why) if plan.added_acls.contains(acl) => {
                     found.exposures.push(format!("adds a denial without effect: {why}"));
@@ -81,7 +82,7 @@ pub(super) fn check(
     Ok(found)
 }
 
-fn losses(cluster: &mut Cluster, plan: &Plan) -> Result<Losses, String> {
+fn losses(cluster: &mut Cluster, plan: &Plan) -> Result<Losses, Error> {
     let values =
         |edits: &Edits| -> Changes { edits.iter().map(|(key, edit)| (key.clone(), edit.to.clone())).collect() };
     let of_topics = plan.topic_settings.iter().map(|(name, edits)| (name.clone(), values(edits))).collect();
@@ -101,7 +102,7 @@ fn refusal_of_rights(
     rights: &Rights,
     plan: &Plan,
     named: Option<&Principal>,
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, Error> {
     if !Admin::new(&mut cluster.client).allowed_on_cluster()?.includes(Operation::Alter) {
         return Ok(Some("changing ACLs or roles needs the Alter permission on the cluster".to_owned()));
     }
@@ -116,7 +117,7 @@ fn refusal_of_rights(
     }))
 }
 
-fn user(cluster: &mut Cluster, named: Option<&Principal>) -> Result<User, String> {
+fn user(cluster: &mut Cluster, named: Option<&Principal>) -> Result<User, Error> {
     let mut user = User { super_users: Some(Vec::new()), ..User::default() };
     // A super user may read the settings. Kafka lists those of its authorizer only if they are set, and hides their values.
     if let Some(mut settings) = settings_of_a_broker(&cluster.access) {

@@ -5,11 +5,12 @@ use crate::mirror::is_read_only;
 use coreline_client::acls::acl_of;
 use coreline_client::quotas::{CLIENT_ID, IP, QuotaFilter, USER};
 use coreline_client::settings::{Kind, is_set_on_entity};
-use coreline_client::{Admin, ClusterAccess, Trouble, call_coreline, error_reason, mirrors};
+use coreline_client::{Admin, ClusterAccess, call_coreline, error_reason, mirrors, refused_with_reason};
 use coreline_connection::Client;
 use coreline_desired_state::state::{File, Members, Quotas, Settings, State, Topic, is_internal, is_secret};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::roles::DescribeRolesRequest;
+use coreline_formats::{Error, failure};
 use coreline_security::Acl;
 use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
 use coreline_security::roles::ENABLE;
@@ -54,7 +55,7 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    pub(super) fn connect(access: ClusterAccess) -> Result<Self, String> {
+    pub(super) fn connect(access: ClusterAccess) -> Result<Self, Error> {
         let client = Client::connect(&access.servers, &access.options)?;
         Ok(Self {
             access,
@@ -67,8 +68,8 @@ impl Cluster {
     }
 
     /// Reads sections, and of the topics those that are `wanted`. ACLs are missing without an authorizer, and roles on Kafka.
-    pub(super) fn state(&mut self, sections: Sections, wanted: impl Fn(&str) -> bool) -> Result<State, String> {
-        let about = |what: &'static str| move |why: String| format!("failed to read the {what}: {why}");
+    pub(super) fn state(&mut self, sections: Sections, wanted: impl Fn(&str) -> bool) -> Result<State, Error> {
+        let about = |what: &'static str| move |why: Error| why.about(format_args!("failed to read the {what}"));
         let mut state = State::default();
         if sections.topics {
             state.topics = Some(self.topics(wanted).map_err(about("topics"))?);
@@ -100,7 +101,7 @@ impl Cluster {
     }
 
     /// Returns false for Kafka. The settings of any topic tell that without a further connection.
-    pub(super) fn is_coreline(&mut self) -> Result<bool, String> {
+    pub(super) fn is_coreline(&mut self) -> Result<bool, Error> {
         if let Some(known) = self.is_coreline {
             return Ok(known);
         }
@@ -108,16 +109,16 @@ impl Cluster {
         Ok(*self.is_coreline.insert(coreline_client::is_coreline(client)?))
     }
 
-    pub(super) fn mirrored_topics(&mut self) -> Result<BTreeSet<String>, String> {
+    pub(super) fn mirrored_topics(&mut self) -> Result<BTreeSet<String>, Error> {
         if !self.is_coreline()? {
             return Ok(BTreeSet::new());
         }
         let mirrors = mirrors::describe(&mut self.client, "")
-            .map_err(|why| format!("failed to find out which topics are mirrored, which --prune must spare: {why}"))?;
+            .map_err(|why| why.about("failed to find out which topics are mirrored, which --prune must spare"))?;
         Ok(mirrors.into_iter().flat_map(|mirror| mirror.topics).filter(is_read_only).map(|topic| topic.name).collect())
     }
 
-    fn topics(&mut self, wanted: impl Fn(&str) -> bool) -> Result<BTreeMap<String, Topic>, String> {
+    fn topics(&mut self, wanted: impl Fn(&str) -> bool) -> Result<BTreeMap<String, Topic>, Error> {
         let mut listed = self.client.metadata(None)?.topics;
         listed.retain(|name, topic| !topic.internal && !is_internal(name) && wanted(name));
         let moving = Admin::new(&mut self.client).visible_reassignments()?;
@@ -147,25 +148,25 @@ impl Cluster {
         Ok(topics)
     }
 
-    fn acls(&mut self) -> Result<Option<BTreeSet<Acl>>, String> {
+    fn acls(&mut self) -> Result<Option<BTreeSet<Acl>>, Error> {
         let found = match Admin::new(&mut self.client).describe_acls(&BTreeSet::new(), error_reason) {
-            Err(Trouble::Refused(code, _)) if code == ErrorCode::SecurityDisabled.code() => return Ok(None),
+            Err(why) if why.has_code(ErrorCode::SecurityDisabled) => return Ok(None),
             found => found?,
         };
         let all = found.iter().flat_map(|(resource, entries)| entries.iter().map(move |entry| (resource, entry)));
         let known = all.map(|(resource, entry)| {
-            acl_of(resource, entry).ok_or_else(|| format!("this version does not know the ACL {entry} of {resource}"))
+            acl_of(resource, entry).ok_or_else(|| failure!("this version does not know the ACL {entry} of {resource}"))
         });
         known.collect::<Result<_, _>>().map(Some)
     }
 
-    fn roles(&mut self) -> Result<Option<Members>, String> {
+    fn roles(&mut self) -> Result<Option<Members>, Error> {
         if !self.is_coreline()? {
             return Ok(None);
         }
         let response = call_coreline(&mut self.client, &DescribeRolesRequest::default())?;
         if response.error_code != 0 {
-            return Err(error_reason(response.error_code, response.error_message.as_deref()));
+            return Err(refused_with_reason(response.error_code, response.error_message.as_deref()));
         }
         self.are_groups_on = Some(response.is_enabled);
         let mut roles = Members::new();
@@ -175,14 +176,14 @@ impl Cluster {
         Ok(Some(roles))
     }
 
-    fn quotas(&mut self) -> Result<Quotas, String> {
+    fn quotas(&mut self) -> Result<Quotas, Error> {
         let mut quotas = Quotas::new();
         for entry in Admin::new(&mut self.client).quotas_of(&QuotaFilter::default(), false)? {
             let entity = entity_of(entry.entity.iter().map(|part| (&part.entity_type, &part.entity_name)))?;
             for quota in &entry.values {
                 let known = QuotaKey::parse(&quota.key).zip(QuotaLimit::new(quota.value));
                 let (key, limit) =
-                    known.ok_or_else(|| format!("this version does not know the quota {}", quota.key))?;
+                    known.ok_or_else(|| failure!("this version does not know the quota {}", quota.key))?;
                 quotas.entry(entity.clone()).or_default().insert(key, limit);
             }
         }
@@ -206,14 +207,14 @@ fn own_settings(kind: Kind, all: &[Setting], secrets: &mut BTreeSet<String>) -> 
 /// Reads the entity of a quota from the types and the names of its parts.
 pub(super) fn entity_of<'a>(
     parts: impl Iterator<Item = (&'a StrBytes, &'a Option<StrBytes>)>,
-) -> Result<QuotaEntity, String> {
+) -> Result<QuotaEntity, Error> {
     let mut entity = QuotaEntity::default();
     for (kind, name) in parts {
         let place = match kind.as_str() {
             USER => &mut entity.user,
             CLIENT_ID => &mut entity.client_id,
             IP => &mut entity.ip,
-            other => return Err(format!("this version does not know the entity type {other:?}")),
+            other => return Err(failure!("this version does not know the entity type {other:?}")),
         };
         *place = Some(name.as_ref().map_or(EntityPart::Default, |name| EntityPart::Named(name.to_string())));
     }

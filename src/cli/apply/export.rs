@@ -7,6 +7,7 @@ use crate::terminal::note;
 use coreline_config::Source;
 use coreline_desired_state::state::{Prefixes, is_transient};
 use coreline_desired_state::write::{to_json, to_yaml};
+use coreline_formats::Error;
 
 /// Print topics, cluster settings, roles, ACLs and quotas as YAML, for 'coreline apply'.
 ///
@@ -22,7 +23,7 @@ pub(crate) struct ExportArgs {
 }
 
 /// Runs the command. Returns its output.
-pub(crate) fn run(args: &ExportArgs) -> Result<String, String> {
+pub(crate) fn run(args: &ExportArgs) -> Result<String, Error> {
     let claimed = Prefixes(args.prefix.iter().cloned().collect());
     let shown = if args.prefix.is_empty() { Prefixes([String::new()].into()) } else { claimed.clone() };
     let mut cluster = Cluster::connect(args.common.access(TIMEOUT)?)?;

@@ -5,6 +5,7 @@ use crate::setting::settings_of_a_broker;
 use coreline_client::Admin;
 use coreline_config::Source;
 use coreline_desired_state::plan::{Edits, Plan};
+use coreline_formats::Error;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Setting;
 
 pub(super) const KEY: &str = "min.insync.replicas";
@@ -32,7 +33,7 @@ fn number(text: &str) -> Option<i32> {
 }
 
 /// Returns a phrase for the cluster and for each topic whose value a plan lowers.
-pub(super) fn lowered(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<String>, String> {
+pub(super) fn lowered(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<String>, Error> {
     let (of_cluster, mut found) = (edit_in(Some(&plan.settings)), Vec::new());
     let mut compare = |whose: &str, before: Option<i32>, after: i32| {
         let before = before.filter(|before| *before > after);

@@ -3,15 +3,16 @@
 use super::cluster::Cluster;
 use crate::mirror::is_read_only;
 use coreline_client::topic_changes::Mode;
-use coreline_client::{Admin, Trouble, mirrors};
+use coreline_client::{Admin, mirrors};
 use coreline_desired_state::plan::Plan;
 use coreline_desired_state::state::{File, Item, Problem};
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use coreline_mirror::source_response_parsing::follows_source;
 use std::collections::BTreeMap;
 
 /// Returns a problem for each mirrored topic whose partitions or copied settings a plan changes.
-pub(super) fn refusals(cluster: &mut Cluster, file: &File, plan: &Plan) -> Result<Vec<Problem>, String> {
+pub(super) fn refusals(cluster: &mut Cluster, file: &File, plan: &Plan) -> Result<Vec<Problem>, Error> {
     let mut changed: BTreeMap<&str, &str> = plan.partitions.keys().map(|name| (name.as_str(), "partitions")).collect();
     for (name, edits) in &plan.topic_settings {
         changed.extend(edits.keys().find(|key| follows_source(key)).map(|key| (name.as_str(), key.as_str())));
@@ -21,7 +22,7 @@ pub(super) fn refusals(cluster: &mut Cluster, file: &File, plan: &Plan) -> Resul
     }
     let all = match mirrors::describe(&mut cluster.client, "") {
         // A team needs no permission on the cluster to manage its topics.
-        Err(Trouble::Refused(code, _)) if code == ErrorCode::ClusterAuthorizationFailed.code() => {
+        Err(why) if why.has_code(ErrorCode::ClusterAuthorizationFailed) => {
             return refusals_by_topic(cluster, file, &changed);
         }
         all => all?,
@@ -43,21 +44,21 @@ fn refusals_by_topic(
     cluster: &mut Cluster,
     file: &File,
     changed: &BTreeMap<&str, &str>,
-) -> Result<Vec<Problem>, String> {
+) -> Result<Vec<Problem>, Error> {
     let mut problems = Vec::new();
     for (name, what) in changed {
         let why = match Admin::new(&mut cluster.client).add_partitions(name, 0, Mode::ValidateOnly) {
-            Err(Trouble::Refused(code, why)) if code == ErrorCode::PolicyViolation.code() => {
+            Err(why) if why.has_code(ErrorCode::PolicyViolation) => {
                 format!("its mirror copies {what}: {why}")
             }
-            Err(Trouble::Refused(code, _)) if code == ErrorCode::TopicAuthorizationFailed.code() => {
+            Err(why) if why.has_code(ErrorCode::TopicAuthorizationFailed) => {
                 format!(
                     "to check that no mirror copies {what}, you need Alter on the topic, or Describe on the cluster"
                 )
             }
             Ok(()) => continue,
-            Err(Trouble::Refused(code, _)) if code == ErrorCode::InvalidPartitions.code() => continue,
-            Err(trouble) => return Err(trouble.into()),
+            Err(why) if why.has_code(ErrorCode::InvalidPartitions) => continue,
+            Err(why) => return Err(why),
         };
         problems.push(file.problem(&Item::Topic((*name).to_owned()), why));
     }

@@ -26,6 +26,7 @@ use coreline_desired_state::read::{Units, read};
 use coreline_desired_state::state::{File, Problem};
 use coreline_desired_state::summary::{Change, changes};
 use coreline_formats::text::decode;
+use coreline_formats::{Error, failure};
 use coreline_security::Principal;
 use serde_json::{Value, json};
 use std::io::Read;
@@ -71,8 +72,8 @@ pub(crate) struct ApplyArgs {
     dry_run: DryRun,
 }
 
-fn parse_principal(text: &str) -> Result<Principal, String> {
-    Principal::parse(text).ok_or_else(|| format!("expected a principal such as User:{text}"))
+fn parse_principal(text: &str) -> Result<Principal, Error> {
+    Principal::parse(text).ok_or_else(|| failure!("expected a principal such as User:{text}"))
 }
 
 /// Reads any bytes as a file of `coreline apply`.
@@ -89,15 +90,15 @@ pub fn fuzz_desired_state(data: &[u8]) {
 /// Runs the command, which prints its output itself.
 pub(crate) fn run(args: &ApplyArgs) -> ExitCode {
     apply(args).unwrap_or_else(|problem| {
-        print_error(&problem);
+        print_error(problem.message());
         ExitCode::FAILURE
     })
 }
 
-fn apply(args: &ApplyArgs) -> Result<ExitCode, String> {
+fn apply(args: &ApplyArgs) -> Result<ExitCode, Error> {
     let file = read(&read_text(&args.file)?, UNITS).map_err(|problems| args.failure(problems, UNCHANGED))?;
     if args.prune && file.prefixes.0.is_empty() {
-        return Err(format!(
+        return Err(failure!(
             "--prune looks only within the prefixes of the file, and {} has none: write prefixes: [\"\"] to claim everything, \
              as `coreline export --prefix ''` does; {UNCHANGED}",
             args.file.display()
@@ -120,10 +121,10 @@ fn apply(args: &ApplyArgs) -> Result<ExitCode, String> {
             match failed {
                 Ok(problems) if problems.is_empty() => format!("Made {count}."),
                 Ok(problems) => return Err(args.failure(problems, INTERRUPTED)),
-                Err(why) => return Err(format!("{why}; {INTERRUPTED}")),
+                Err(why) => return Err(why.reworded(|why| format!("{why}; {INTERRUPTED}"))),
             }
         }
-        (false, false) => return Err(refusal("the file has the effects in the warnings above", &unaccepted)),
+        (false, false) => return Err(refusal("the file has the effects in the warnings above", &unaccepted).into()),
     };
     let output = if args.common.json { to_json(&changes, &plan, &findings).to_string() } else { result };
     terminal::print(&(output + "\n"))?;
@@ -133,8 +134,8 @@ fn apply(args: &ApplyArgs) -> Result<ExitCode, String> {
 const UNCHANGED: &str = "nothing was changed";
 const INTERRUPTED: &str = "some changes may have been made, and running the command again makes the rest";
 
-fn read_text(path: &Path) -> Result<String, String> {
-    let failed = |cause: std::io::Error| format!("{}: {cause}", path.display());
+fn read_text(path: &Path) -> Result<String, Error> {
+    let failed = |cause: std::io::Error| failure!("{}: {cause}", path.display());
     let input: Box<dyn Read> = if path == Path::new("-") {
         Box::new(std::io::stdin())
     } else {
@@ -143,13 +144,13 @@ fn read_text(path: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
     input.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(failed)?;
     if bytes.len() > BYTES_MAX {
-        return Err(format!("{}: expected at most {} MiB: split the file by prefix", path.display(), BYTES_MAX >> 20));
+        return Err(failure!("{}: expected at most {} MiB: split the file by prefix", path.display(), BYTES_MAX >> 20));
     }
-    let text = decode(&bytes).map_err(|cause| format!("{}: {cause}", path.display()))?;
+    let text = decode(&bytes).map_err(|cause| failure!("{}: {cause}", path.display()))?;
     Ok(text.into_owned())
 }
 
-fn compare(args: &ApplyArgs, file: &File, cluster: &mut Cluster) -> Result<(Plan, Findings), String> {
+fn compare(args: &ApplyArgs, file: &File, cluster: &mut Cluster) -> Result<(Plan, Findings), Error> {
     let is_listed = |name: &str| file.state.topics.as_ref().is_some_and(|topics| topics.contains_key(name));
     let mut now = cluster.state(Sections::needed_by(file), |name| is_listed(name) || file.prefixes.claim(name))?;
     // An export has these values, and must match the cluster that it was taken from.
@@ -166,7 +167,7 @@ fn compare(args: &ApplyArgs, file: &File, cluster: &mut Cluster) -> Result<(Plan
 }
 
 /// Prints the difference and its consequences. Returns the flags that the command lacks.
-fn report(args: &ApplyArgs, changes: &[Change], plan: &Plan, findings: &Findings) -> Result<Vec<&'static str>, String> {
+fn report(args: &ApplyArgs, changes: &[Change], plan: &Plan, findings: &Findings) -> Result<Vec<&'static str>, Error> {
     if !args.common.json {
         terminal::print(&lines(changes.iter().map(ToString::to_string)))?;
     }
@@ -193,11 +194,11 @@ fn note_some(all: impl ExactSizeIterator<Item = String>) {
 
 impl ApplyArgs {
     /// Prints problems, and returns the last line of the failure.
-    fn failure(&self, mut problems: Vec<Problem>, outcome: &str) -> String {
+    fn failure(&self, mut problems: Vec<Problem>, outcome: &str) -> Error {
         problems.sort();
         problems.dedup();
         note_some(problems.iter().map(|problem| format!("{}: {problem}", self.file.display())));
-        format!("{}; {outcome}", counted(problems.len(), "error"))
+        failure!("{}; {outcome}", counted(problems.len(), "error"))
     }
 }
 

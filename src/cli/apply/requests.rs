@@ -19,6 +19,7 @@ use coreline_desired_state::state::{File, Item, Problem, Topic};
 use coreline_desired_state::summary::acl_in_words;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::roles::{AlterRolesRequest, USERS_MAX};
+use coreline_formats::{Error, failure};
 use coreline_security::Acl;
 use coreline_security::acl_binding::{Permission, ResourceKind};
 use coreline_security::quota::{EntityPart, QuotaEntity};
@@ -39,7 +40,7 @@ struct Sender<'a> {
     problems: Vec<Problem>,
 }
 
-type Step = fn(&mut Sender<'_>, &Plan) -> Result<(), String>;
+type Step = fn(&mut Sender<'_>, &Plan) -> Result<(), Error>;
 
 const STEPS: [Step; 12] = [
     |sender, plan| sender.topic_settings(plan, false),
@@ -57,7 +58,7 @@ const STEPS: [Step; 12] = [
 ];
 
 /// Returns what the brokers have refused. A validation goes through all steps; a change ends with the first one that fails.
-pub(super) fn send(client: &mut Client, file: &File, plan: &Plan, mode: Mode) -> Result<Vec<Problem>, String> {
+pub(super) fn send(client: &mut Client, file: &File, plan: &Plan, mode: Mode) -> Result<Vec<Problem>, Error> {
     let mut sender = Sender { client, file, mode, problems: Vec::new() };
     for step in STEPS {
         if sender.validates() || sender.problems.is_empty() {
@@ -125,7 +126,7 @@ impl Sender<'_> {
         self.note(&item, &format!("topic {name}"), code, message);
     }
 
-    fn cluster_settings(&mut self, edits: &Edits) -> Result<(), String> {
+    fn cluster_settings(&mut self, edits: &Edits) -> Result<(), Error> {
         if edits.is_empty() {
             return Ok(());
         }
@@ -138,7 +139,7 @@ impl Sender<'_> {
     }
 
     /// Changes either the topics that begin to inherit a part of their retention, or the others.
-    fn topic_settings(&mut self, plan: &Plan, inheriting: bool) -> Result<(), String> {
+    fn topic_settings(&mut self, plan: &Plan, inheriting: bool) -> Result<(), Error> {
         let inherits = |edits: &Edits| edits.iter().any(|(key, edit)| edit.to.is_none() && decides(key));
         let topics = plan.topic_settings.iter().filter(|(_, edits)| inherits(edits) == inheriting);
         for batch in batches(topics.map(|(name, edits)| alteration(name, edits)), |one| one.changes.len()) {
@@ -149,7 +150,7 @@ impl Sender<'_> {
         Ok(())
     }
 
-    fn create_topics(&mut self, plan: &Plan) -> Result<(), String> {
+    fn create_topics(&mut self, plan: &Plan) -> Result<(), Error> {
         let records = |topic: &NewTopic<'_>| {
             1 + topic.settings.len() + usize::try_from(topic.partitions).unwrap_or(DEFAULT_PARTITIONS)
         };
@@ -161,7 +162,7 @@ impl Sender<'_> {
         Ok(())
     }
 
-    fn add_partitions(&mut self, plan: &Plan) -> Result<(), String> {
+    fn add_partitions(&mut self, plan: &Plan) -> Result<(), Error> {
         let topics =
             plan.partitions.iter().map(|(topic, (_, to))| NewPartitions { topic, count: *to, assignments: None });
         for batch in batches(topics, |new| new.count.unsigned_abs() as usize) {
@@ -172,32 +173,32 @@ impl Sender<'_> {
         Ok(())
     }
 
-    fn replication_factors(&mut self, plan: &Plan) -> Result<(), String> {
+    fn replication_factors(&mut self, plan: &Plan) -> Result<(), Error> {
         for (name, (_, factor)) in &plan.factors {
             if let Some((_, count)) = plan.partitions.get(name).filter(|_| !self.validates()) {
                 self.await_partitions(name, count.unsigned_abs() as usize)?;
             }
             let dry_run = DryRun { is_on: self.validates() };
             if let Err(why) = change_replication_factor(self.client, name, factor.unsigned_abs(), dry_run) {
-                self.problems.push(self.file.problem(&Item::Topic(name.clone()), why));
+                self.problems.push(self.file.problem(&Item::Topic(name.clone()), why.into_message()));
             }
         }
         Ok(())
     }
 
     /// The controller may confirm new partitions before this broker lists them.
-    fn await_partitions(&mut self, name: &str, count: usize) -> Result<(), String> {
+    fn await_partitions(&mut self, name: &str, count: usize) -> Result<(), Error> {
         let end = Instant::now() + LISTED_WITHIN;
         while self.client.metadata(Some(&[name]))?.topics.get(name).is_none_or(|topic| topic.leaders.len() < count) {
             if Instant::now() > end {
-                return Err(format!("{} does not list the new partitions of {name}", self.client.address()));
+                return Err(failure!("{} does not list the new partitions of {name}", self.client.address()));
             }
             std::thread::sleep(PAUSE);
         }
         Ok(())
     }
 
-    fn delete_topics(&mut self, names: &[String]) -> Result<(), String> {
+    fn delete_topics(&mut self, names: &[String]) -> Result<(), Error> {
         if self.validates() {
             return Ok(());
         }
@@ -215,7 +216,7 @@ impl Sender<'_> {
         Ok(())
     }
 
-    fn members(&mut self, members: &[(String, String)], are_members: bool) -> Result<(), String> {
+    fn members(&mut self, members: &[(String, String)], are_members: bool) -> Result<(), Error> {
         for (role, users) in grouped(members.iter().cloned()) {
             for some in users.chunks(USERS_MAX) {
                 let (role, users, validate_only) = (role.clone(), some.to_vec(), self.validates());
@@ -228,7 +229,7 @@ impl Sender<'_> {
         Ok(())
     }
 
-    fn add_acls(&mut self, acls: &[Acl]) -> Result<(), String> {
+    fn add_acls(&mut self, acls: &[Acl]) -> Result<(), Error> {
         let mut ordered: Vec<&Acl> = acls.iter().filter(|_| !self.validates()).collect();
         // The first ACL of the cluster closes it to everyone else, so the user's own must be in the same request.
         ordered.sort_by_key(|acl| (acl.resource != ResourceKind::Cluster, acl.permission == Permission::Allow));
@@ -243,7 +244,7 @@ impl Sender<'_> {
         Ok(())
     }
 
-    fn remove_acls(&mut self, acls: &[Acl]) -> Result<(), String> {
+    fn remove_acls(&mut self, acls: &[Acl]) -> Result<(), Error> {
         let mut ordered: Vec<&Acl> = acls.iter().filter(|_| !self.validates()).collect();
         ordered.sort_by_key(|acl| (acl.resource == ResourceKind::Cluster, acl.permission == Permission::Deny));
         for batch in ordered.chunks(RECORDS_MAX) {
@@ -264,7 +265,7 @@ impl Sender<'_> {
         self.note(&Item::Acl(acl.clone()), &acl_in_words(acl), code, message);
     }
 
-    fn quotas(&mut self, plan: &Plan) -> Result<(), String> {
+    fn quotas(&mut self, plan: &Plan) -> Result<(), Error> {
         let changes = plan.quotas.iter().map(|(entity, edits)| QuotaChange {
             entity: parts(entity),
             quotas: edits.iter().map(|(key, edit)| (key.name(), edit.to.map(|limit| limit.get()))).collect(),

@@ -11,6 +11,7 @@ use coreline_client::in_words::printable;
 use coreline_client::last_backup::ask;
 use coreline_config::backup::INTERVAL;
 use coreline_formats::ids::TopicId;
+use coreline_formats::{Error, failure};
 use serde_json::json;
 use std::time::{Duration, Instant};
 
@@ -35,7 +36,7 @@ struct Driver {
 }
 
 /// Finds the driver. The outer error is final, and the inner one says why there is none at the moment.
-fn find_driver(nodes: Vec<NodeClient>) -> Result<Result<Driver, String>, String> {
+fn find_driver(nodes: Vec<NodeClient>) -> Result<Result<Driver, Error>, Error> {
     let (mut why, mut is_enabled) = (None, false);
     for mut node in nodes.into_iter().filter(|node| !node.is_fenced) {
         match ask(&mut node, Inquiry::Describe) {
@@ -47,25 +48,25 @@ fn find_driver(nodes: Vec<NodeClient>) -> Result<Result<Driver, String>, String>
         }
     }
     if why.is_none() && !is_enabled {
-        return Err(format!(
+        return Err(failure!(
             "this cluster takes no backups. Give its brokers an object store, and run `coreline setting set {INTERVAL}=1m`"
         ));
     }
-    Ok(Err(why.unwrap_or_else(|| "no broker takes the backups; `coreline status` says why".to_owned())))
+    Ok(Err(why.unwrap_or_else(|| "no broker takes the backups; `coreline status` says why".into())))
 }
 
 /// Returns the new backup, or else what it waits for, if anything has failed. The outer error is final.
 fn poll(
     access: &ClusterAccess,
-    found: &mut Result<Driver, String>,
+    found: &mut Result<Driver, Error>,
     anew: Option<TopicId>,
-) -> Result<Result<Latest, Option<String>>, String> {
+) -> Result<Result<Latest, Option<String>>, Error> {
     if found.is_err() {
         *found = brokers(access, &[]).map_or_else(|why| Ok(Err(why)), find_driver)?;
     }
     let Driver { node, since_ms } = match found {
         Ok(driver) => driver,
-        Err(why) => return Ok(Err(Some(why.clone()))),
+        Err(why) => return Ok(Err(Some(why.to_string()))),
     };
     let since_ms = *since_ms;
     match ask(node, anew.map_or(Inquiry::Take { since_ms }, |topic| Inquiry::Renew { since_ms, topic })) {
@@ -74,15 +75,15 @@ fn poll(
             if state.drives {
                 return Ok(state.latest.filter(|latest| latest.time_ms >= since_ms).ok_or(state.failure));
             }
-            *found = Err("another broker takes the backups now".to_owned());
+            *found = Err("another broker takes the backups now".into());
         }
         Err(why) => *found = Err(why),
     }
-    Ok(Err(found.as_ref().err().cloned()))
+    Ok(Err(found.as_ref().err().map(Error::to_string)))
 }
 
 /// Lets the cluster take a backup, which uploads the topic `anew` if there is one, and waits for it.
-pub(crate) fn take(common: &CommonArgs, anew: Option<TopicId>, timeout: Duration) -> Result<Latest, String> {
+pub(crate) fn take(common: &CommonArgs, anew: Option<TopicId>, timeout: Duration) -> Result<Latest, Error> {
     let (access, began) = (common.access(REQUEST_TIMEOUT)?, Instant::now());
     let (mut found, mut said) = (find_driver(brokers(&access, &[])?)?, None);
     loop {
@@ -92,7 +93,7 @@ pub(crate) fn take(common: &CommonArgs, anew: Option<TopicId>, timeout: Duration
         };
         if began.elapsed() >= timeout {
             let why = failure.map_or_else(|| "it is still under way".to_owned(), |why| printable(&why));
-            return Err(format!(
+            return Err(failure!(
                 "no backup has completed within {} s: {why}. The cluster goes on trying; to wait longer, use --timeout",
                 timeout.as_secs()
             ));
@@ -105,7 +106,7 @@ pub(crate) fn take(common: &CommonArgs, anew: Option<TopicId>, timeout: Duration
     }
 }
 
-pub(super) fn run(args: &CreateArgs) -> Result<String, String> {
+pub(super) fn run(args: &CreateArgs) -> Result<String, Error> {
     if args.dry_run.is_on {
         let broker = find_driver(brokers(&args.common.access(REQUEST_TIMEOUT)?, &[])?)??.node.id;
         return Ok(match args.common.json {

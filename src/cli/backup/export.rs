@@ -18,6 +18,7 @@ use coreline_client::in_words::{bytes, counted, printable};
 use coreline_config::tiering::URL;
 use coreline_config::{Override, parse_override};
 use coreline_formats::ids::PartitionId;
+use coreline_formats::{Error, failure};
 use coreline_io::objects::Version;
 use coreline_tiering::{Bucket, Manifest, Object, Origin, TierError};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -82,11 +83,11 @@ struct Export {
 
 impl Export {
     /// Checks that the target is empty, or an export of the same cluster. Returns its head.
-    async fn check_target(&self, is_used: bool) -> Result<Option<(Head, Version)>, String> {
+    async fn check_target(&self, is_used: bool) -> Result<Option<(Head, Version)>, Error> {
         let text = |error: TierError| error.to_string();
         let head = self.to.archive.head().await?;
         if head.as_ref().map_or(is_used, |(head, _)| !head.additions.is_export) {
-            return Err("a cluster or a restore has used the target. Export to an empty bucket or prefix".to_owned());
+            return Err("a cluster or a restore has used the target. Export to an empty bucket or prefix".into());
         }
         self.to.bucket.check_read_only().await.map_err(text)?;
         let lineage = async |store: &Store| {
@@ -94,7 +95,7 @@ impl Export {
         };
         let theirs = lineage(&self.to).await.map_err(text)?;
         if theirs.is_some() && theirs != lineage(&self.from).await.map_err(text)? {
-            return Err("the target has the export of another cluster with the same id. Use another prefix".to_owned());
+            return Err("the target has the export of another cluster with the same id. Use another prefix".into());
         }
         Ok(head)
     }
@@ -123,7 +124,7 @@ impl Export {
         Ok(Some((manifest, lacking)))
     }
 
-    async fn lacking_chunks(&self, chunks: impl Iterator<Item = &Chunk>) -> Result<Vec<Lacking>, String> {
+    async fn lacking_chunks(&self, chunks: impl Iterator<Item = &Chunk>) -> Result<Vec<Lacking>, Error> {
         let present = self.to.archive.names().await?;
         let (mut there, mut lacking): (Vec<Chunk>, Vec<Chunk>) =
             chunks.partition(|chunk| present.contains(&chunk.name));
@@ -136,7 +137,7 @@ impl Export {
         Ok(objects.into_values().map(Lacking::Chunks).collect())
     }
 
-    async fn copy(&self, lacking: &[Lacking], size: u64) -> Result<(), String> {
+    async fn copy(&self, lacking: &[Lacking], size: u64) -> Result<(), Error> {
         let copy = async |object: &Lacking| {
             match object {
                 Lacking::Chunks(chunks) => self.from.archive.copy_chunks(&self.to.archive, chunks).await??,
@@ -144,7 +145,7 @@ impl Export {
                     self.from.bucket.copy_to(&self.to.bucket, *tiered).await.map_err(|error| error.to_string())?;
                 }
             }
-            Ok::<_, String>(object.bytes())
+            Ok::<_, Error>(object.bytes())
         };
         let mut copies = stream::iter(lacking).map(copy).buffer_unordered(COPIES_AT_ONCE);
         let (mut done, mut said) = (0, Instant::now());
@@ -163,7 +164,7 @@ impl Export {
         &self,
         (head, choice, backup): (&Head, &Choice, &Backup),
         version: Option<&Version>,
-    ) -> Result<(usize, u64), String> {
+    ) -> Result<(usize, u64), Error> {
         let (image, index) = (backup.image()?, choice.latest.index);
         let (incarnation, is_kept) = (incarnation_index(&image), head.additions.kept.holds(index, backup));
         let chains = backup.chains.iter().filter(|(id, _)| !choice.deleted.contains(&id.topic));
@@ -171,7 +172,7 @@ impl Export {
         let mut manifests = Vec::new();
         let survey = async |(id, chain): (&PartitionId, &Chain)| {
             let found = self.survey((*id, Origin::new(incarnation, &image, id.topic)), chain, is_kept).await;
-            found.map(|found| (*id, found)).map_err(|why| format!("{}: {why}", image.partition_name(*id)))
+            found.map(|found| (*id, found)).map_err(|why| failure!("{}: {why}", image.partition_name(*id)))
         };
         let tiered = stream::iter(chains.filter(|(_, chain)| chain.tiered.is_some()));
         for (id, found) in tiered.map(survey).buffered(LISTINGS_AT_ONCE).try_collect::<Vec<_>>().await? {
@@ -185,7 +186,7 @@ impl Export {
         }
         self.copy(&lacking, size).await?;
         if self.to.archive.head().await?.as_ref().map(|(_, version)| version) != version {
-            return Err(TARGET_CHANGED.to_owned());
+            return Err(TARGET_CHANGED.into());
         }
         let writes = stream::iter(&manifests).map(|(id, manifest)| self.to.bucket.put_exported(*id, manifest));
         writes.buffer_unordered(COPIES_AT_ONCE).try_collect::<()>().await.map_err(|error| error.to_string())?;
@@ -199,43 +200,48 @@ impl Export {
     }
 }
 
-pub(super) async fn run(args: &ExportArgs) -> Result<String, String> {
+pub(super) async fn run(args: &ExportArgs) -> Result<String, Error> {
     let (bucket, archive) = open_patiently(&args.settings).await?;
     let overrides = [&args.to_override[..], &[(URL.to_owned(), args.to.clone())]].concat();
-    let of_target = |why: String| format!("{}: {why}", printable(&args.to));
+    let of_target = |why: Error| why.about(printable(&args.to));
     let store =
         args.settings.config_with(&overrides).and_then(|config| StoreSettings::store(&config)).map_err(of_target)?;
     let store = Rc::new(Patient(store));
-    let is_used = Bucket::of_owner(store.clone()).await.map_err(|error| of_target(error.to_string()))?.is_some();
+    let is_used = Bucket::of_owner(store.clone()).await.map_err(|error| of_target(failure!("{error}")))?.is_some();
     let to = Store { bucket: Bucket::new(store.clone(), bucket.cluster_id()), archive: Archive::new(store) };
     let export = Export { from: Store { bucket, archive }, to, dry_run: args.dry_run };
     let (earlier, mut version) = export.check_target(is_used).await.map_err(of_target)?.unzip();
-    let read_head = async || Ok::<_, String>(export.from.archive.head().await?.ok_or(NO_BACKUP)?.0);
+    let read_head = async || Ok::<_, Error>(export.from.archive.head().await?.ok_or(NO_BACKUP)?.0);
     let mut restarts = 0;
     let (choice, (objects, size)) = loop {
         let head = read_head().await?;
         let (choice, backup) = Choice::make(&export.from.archive, &head, &args.selection).await?;
         if let Some(loss) = choice.losses.first() {
-            return Err(format!(
+            return Err(failure!(
                 "the export would lack {loss}. To export that one, add --backup {}",
                 choice.latest.index
             ));
         }
         if let Some(newer) = earlier.as_ref().and_then(|head| head.latest).filter(|it| it.index > choice.latest.index) {
-            return Err(of_target(format!("it has a newer export, of {}. Use another prefix", when(newer.time_ms))));
+            return Err(of_target(failure!("it has a newer export, of {}. Use another prefix", when(newer.time_ms))));
         }
         if !args.dry_run.is_on {
             if version.is_none() {
                 let marked = export.to.archive.put_head(&head.exported(None, Vec::new()), None).await;
                 version = Some(marked.map_err(|error| of_target(error.into()))?.ok_or(TARGET_CHANGED)?);
             }
-            export.from.bucket.copy_owner_to(&export.to.bucket).await.map_err(|error| of_target(error.to_string()))?;
+            export
+                .from
+                .bucket
+                .copy_owner_to(&export.to.bucket)
+                .await
+                .map_err(|error| of_target(failure!("{error}")))?;
         }
         match export.transfer((&head, &choice, &backup), version.as_ref()).await {
             Ok(copied) => break (choice, copied),
             Err(why) if backups_in(&read_head().await?).contains(&choice.latest) => return Err(why),
             Err(_) if !args.selection.is_given() && restarts < RESTARTS_MAX => restarts += 1,
-            Err(why) => return Err(format!("the backup is no longer kept: {why}")),
+            Err(why) => return Err(why.about("the backup is no longer kept")),
         }
         note("The backup has expired meanwhile. The export continues with the newest one.");
     };

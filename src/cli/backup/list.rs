@@ -5,6 +5,7 @@ use crate::table::table;
 use crate::tier::{StoreSettings, block_on};
 use coreline_backup::{Archive, Backup, Name};
 use coreline_client::in_words::bytes;
+use coreline_formats::Error;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -53,12 +54,12 @@ pub(super) fn run(ListArgs { settings, json }: &ListArgs) -> ExitCode {
 }
 
 impl Listing {
-    async fn read(archive: &Archive) -> Result<Self, String> {
+    async fn read(archive: &Archive) -> Result<Self, Error> {
         // The head first: the listing then has all objects of its backups.
         let (head, names) = (archive.head().await?, archive.names().await?);
         let Some((head, _)) = head else {
             let orphaned = "backup/head is missing from the object store, but other objects of backups are there";
-            return if names.is_empty() { Ok(Self::default()) } else { Err(orphaned.to_owned()) };
+            return if names.is_empty() { Ok(Self::default()) } else { Err(orphaned.into()) };
         };
         let (kept, current) = (&head.additions.kept, super::backups_in(&head));
         // The attempt that has written a later index has failed, or has not ended.
@@ -75,7 +76,7 @@ impl Listing {
                 Ok(backup) => backup,
                 Err(why) => {
                     // A replaced backup may have been deleted since the listing.
-                    listing.problems.extend(in_head.map(|_| why));
+                    listing.problems.extend(in_head.map(|_| why.into_message()));
                     continue;
                 }
             };

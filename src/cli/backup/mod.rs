@@ -10,6 +10,7 @@ mod verify;
 use crate::restore::Patient;
 use crate::tier::{StoreSettings, block_on};
 use coreline_backup::{Archive, Head, Latest};
+use coreline_formats::Error;
 use coreline_formats::ids::PartitionId;
 use coreline_tiering::{Bucket, Manifest, Origin, TierError};
 use std::process::ExitCode;
@@ -50,7 +51,7 @@ pub(crate) fn run(args: &BackupArgs) -> ExitCode {
 }
 
 /// Opens the store for a long command, which a short outage must not end.
-async fn open_patiently(settings: &StoreSettings) -> Result<(Bucket, Archive), String> {
+async fn open_patiently(settings: &StoreSettings) -> Result<(Bucket, Archive), Error> {
     StoreSettings::contents(Rc::new(Patient(StoreSettings::store(&settings.config()?)?))).await
 }
 

@@ -12,6 +12,7 @@ use coreline_cluster::controller::object_store::restore_of;
 use coreline_config::keys;
 use coreline_config::tiering::{generation, is_enabled};
 use coreline_formats::ids::TopicId;
+use coreline_formats::{Error, failure};
 use coreline_tiering::{Bucket, TierError};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::json;
@@ -45,9 +46,9 @@ pub(super) struct PurgeArgs {
 }
 
 /// Returns the ids of the deleted topics that had a name in any backup.
-async fn deleted_topics(archive: &Archive, head: &Head, name: &str) -> Result<BTreeSet<TopicId>, String> {
+async fn deleted_topics(archive: &Archive, head: &Head, name: &str) -> Result<BTreeSet<TopicId>, Error> {
     if head.restore.is_some() {
-        return Err("a restore is under way. Repeat the command once the restored cluster has a backup".to_owned());
+        return Err("a restore is under way. Repeat the command once the restored cluster has a backup".into());
     }
     let has_name = |topic: &TopicImage| {
         &*topic.name == name || topic.trashed.as_ref().is_some_and(|trashed| &*trashed.name == name)
@@ -69,10 +70,11 @@ async fn deleted_topics(archive: &Archive, head: &Head, name: &str) -> Result<BT
         existing.extend(image.topics().map(|topic| topic.id).filter(|id| is_newest && !head.deleted.contains(id)));
     }
     match &found - &existing {
-        _ if found.is_empty() => {
-            Err(not_found("topic", name) + " in the kept backups. `coreline tier status` lists what tiered storage has")
-        }
-        deleted if deleted.is_empty() => Err(format!(
+        _ if found.is_empty() => Err(failure!(
+            "{} in the kept backups. `coreline tier status` lists what tiered storage has",
+            not_found("topic", name)
+        )),
+        deleted if deleted.is_empty() => Err(failure!(
             "topic {} still exists in the newest backup. Delete it first, also from the trash, or use --before to remove \
              records that were deleted from it",
             printable(name)
@@ -98,7 +100,7 @@ impl Remainder {
 }
 
 /// Returns what restores and unclean elections have left in tiered storage.
-async fn remainders(bucket: &Bucket, archive: &Archive, head: &Head) -> Result<BTreeSet<Remainder>, String> {
+async fn remainders(bucket: &Bucket, archive: &Archive, head: &Head) -> Result<BTreeSet<Remainder>, Error> {
     let Some(latest) = head.latest else { return Ok(BTreeSet::new()) };
     let (image, mut found) = (archive.backup(latest.index).await??.image()?, BTreeSet::new());
     let ids = bucket.partitions().await.map_err(|error| error.to_string())?;
@@ -107,7 +109,7 @@ async fn remainders(bucket: &Bucket, archive: &Archive, head: &Head) -> Result<B
         let manifest = match stored {
             Ok(Some((manifest, _))) if manifest.closed_ms.is_none() => manifest,
             Ok(_) | Err(TierError::Corrupt(_)) => continue,
-            Err(error) => return Err(error.to_string()),
+            Err(error) => return Err(failure!("{error}")),
         };
         let configs = image.partition(id).and(image.topic_by_id(id.topic)).map(|topic| &topic.configs);
         let (is_tiered, has_set_aside) = (configs.is_some_and(is_enabled), manifest.set_aside_bytes() > 0);
@@ -138,15 +140,17 @@ fn soft_delete(url: &str) -> Option<&'static str> {
 }
 
 /// Returns the output, and true unless tiered storage keeps records.
-pub(super) async fn run(args: &PurgeArgs) -> Result<(String, bool), String> {
+pub(super) async fn run(args: &PurgeArgs) -> Result<(String, bool), Error> {
     let config = args.settings.config()?;
     if let Some(kept) =
         soft_delete(&config.get(keys::REMOTE_STORAGE_URL).unwrap_or_default()).filter(|_| !args.except_soft_deleted)
     {
-        return Err(refusal(&format!("{kept}. This command cannot see that setting"), &["--except-soft-deleted"]));
+        return Err(
+            refusal(&format!("{kept}. This command cannot see that setting"), &["--except-soft-deleted"]).into()
+        );
     }
     let (bucket, archive) = StoreSettings::open(&config).await?;
-    let read_head = async || archive.head().await?.ok_or_else(|| NO_BACKUP.to_owned());
+    let read_head = async || archive.head().await?.ok_or_else(|| Error::from(NO_BACKUP));
     let topics = match &args.topic {
         Some(name) => deleted_topics(&archive, &read_head().await?.0, name).await?,
         None => BTreeSet::new(),
@@ -177,7 +181,7 @@ pub(super) async fn run(args: &PurgeArgs) -> Result<(String, bool), String> {
     if !args.dry_run.is_on && !topics.is_empty() {
         let ids = bucket.partitions().await.map_err(|error| error.to_string())?;
         for id in ids.into_iter().filter(|id| topics.contains(&id.topic)) {
-            bucket.discard(id).await.map_err(|error| format!("{error}. Repeat the command"))?;
+            bucket.discard(id).await.map_err(|error| failure!("{error}. Repeat the command"))?;
         }
     }
     // Giving up all backups is how they are disabled, and promises no erasure.

@@ -6,6 +6,7 @@ use crate::table::table;
 use crate::tier::StoreSettings;
 use coreline_backup::{Archive, Chain, Chunk, Head, Latest, Name, incarnation_index};
 use coreline_client::in_words::{bytes, counted};
+use coreline_formats::Error;
 use coreline_formats::ids::PartitionId;
 use coreline_tiering::{Bucket, Manifest, Origin, TierError, verify};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -64,7 +65,7 @@ impl Verifier {
     }
 
     /// Reads those of the chunks that no earlier backup has.
-    async fn read_chunks(&self, all: impl Iterator<Item = (PartitionId, &Chunk)>) -> Result<(), String> {
+    async fn read_chunks(&self, all: impl Iterator<Item = (PartitionId, &Chunk)>) -> Result<(), Error> {
         let is_new = |(id, chunk): &(PartitionId, &Chunk)| {
             !self.chunks.borrow().get(&chunk.name).is_some_and(|read| read.contains_key(&(*id, chunk.base)))
         };
@@ -86,7 +87,7 @@ impl Verifier {
         key: (PartitionId, Origin),
         chain: &Chain,
         is_kept: bool,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<String>, Error> {
         let (mut problems, mut offsets) = (Vec::new(), chain.tiered_offsets());
         for chunk in &chain.chunks {
             problems.extend(self.chunks.borrow()[&chunk.name][&(key.0, chunk.base)].clone());
@@ -108,11 +109,11 @@ impl Verifier {
         Ok(problems)
     }
 
-    async fn check(&self, index: Name) -> Result<Vec<String>, String> {
+    async fn check(&self, index: Name) -> Result<Vec<String>, Error> {
         let read = self.archive.backup(index).await?;
         let (image, backup) = match read.and_then(|backup| Ok((backup.image()?, backup))) {
             Ok(found) => found,
-            Err(why) => return Ok(vec![why]),
+            Err(why) => return Ok(vec![why.into_message()]),
         };
         let (kept, incarnation) = (&self.head.additions.kept, incarnation_index(&image));
         let is_kept = kept.holds(index, &backup);
@@ -128,12 +129,12 @@ impl Verifier {
 }
 
 /// Returns the output, and the problems.
-pub(super) async fn run(args: &VerifyArgs) -> Result<(String, Vec<String>), String> {
+pub(super) async fn run(args: &VerifyArgs) -> Result<(String, Vec<String>), Error> {
     let (bucket, archive) = open_patiently(&args.settings).await?;
     let (head, _) = archive.head().await?.ok_or(NO_BACKUP)?;
     let named = backups_in(&head);
     let backups = match args.selection.is_given() {
-        false if named.is_empty() => return Err(NO_BACKUP.to_owned()),
+        false if named.is_empty() => return Err(NO_BACKUP.into()),
         false => named.clone(),
         true => vec![Choice::make(&archive, &head, &args.selection).await?.0.latest],
     };
@@ -146,7 +147,7 @@ pub(super) async fn run(args: &VerifyArgs) -> Result<(String, Vec<String>), Stri
     let still_named = backups_in(&verifier.archive.head().await?.ok_or(NO_BACKUP)?.0);
     results.retain(|(backup, problems)| problems.is_empty() || still_named.contains(backup) || !named.contains(backup));
     if results.is_empty() {
-        return Err("the backup has expired while it was checked. Repeat the command".to_owned());
+        return Err("the backup has expired while it was checked. Repeat the command".into());
     }
     let problems = Vec::from_iter(results.iter().flat_map(|(_, problems)| problems.clone()).collect::<BTreeSet<_>>());
     let (objects, size) = verifier.intact.get();

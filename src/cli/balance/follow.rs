@@ -4,6 +4,7 @@ use super::WINDOW;
 use crate::terminal::{Progress, note};
 use coreline_client::Outage;
 use coreline_client::balance::{Balancer, progress_in_words};
+use coreline_formats::Error;
 use coreline_formats::protocol::balance::{DescribeBalanceResponse, Scope};
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
@@ -20,7 +21,7 @@ const LEADERS_WITHIN: Duration = Duration::from_secs(15);
 pub(crate) fn follow(
     balancer: &mut Balancer,
     mut is_done: impl FnMut(&DescribeBalanceResponse) -> bool,
-) -> Result<DescribeBalanceResponse, String> {
+) -> Result<DescribeBalanceResponse, Error> {
     let (mut progress, mut outage, mut last_line) = (Progress::start(), Outage::default(), Instant::now());
     let mut explained = BTreeSet::new();
     loop {
@@ -45,10 +46,12 @@ pub(crate) fn follow(
                 std::thread::sleep(begun.elapsed().saturating_sub(WINDOW));
             }
             Err(why) if outage.duration() >= OUTAGE_MAX => {
-                return Err(format!("{why}. The task continues in the cluster: repeat the command to follow it"));
+                return Err(why.reworded(|why| {
+                    format!("{why}. The task continues in the cluster: repeat the command to follow it")
+                }));
             }
             Err(why) => {
-                outage.note(&why.to_string());
+                outage.note(why.message());
                 std::thread::sleep(WINDOW);
             }
         }
@@ -59,7 +62,7 @@ pub(crate) fn follow(
 pub(crate) fn follow_leaders(
     balancer: &mut Balancer,
     left: impl Fn(&DescribeBalanceResponse) -> i64,
-) -> Result<DescribeBalanceResponse, String> {
+) -> Result<DescribeBalanceResponse, Error> {
     let (mut least, mut since) = (i64::MAX, Instant::now());
     follow(balancer, |state| {
         if left(state) < least {

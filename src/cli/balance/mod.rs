@@ -12,6 +12,7 @@ pub(crate) mod output;
 use super::CommonArgs;
 use crate::dry_run::DryRun;
 use coreline_client::balance::Balancer;
+use coreline_formats::Error;
 use std::time::Duration;
 
 /// Longer than a change of the active controller, and than a measurement with a broker that does not respond.
@@ -32,6 +33,6 @@ pub(crate) struct TaskArgs {
     pub(crate) no_wait: bool,
 }
 
-pub(crate) fn connect(common: &CommonArgs) -> Result<Balancer, String> {
+pub(crate) fn connect(common: &CommonArgs) -> Result<Balancer, Error> {
     Balancer::connect(&common.access(TIMEOUT)?)
 }

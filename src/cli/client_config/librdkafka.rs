@@ -1,6 +1,7 @@
 //! Translates librdkafka's property names to those of Kafka's Java clients, so that the file of an application works for
 //! commands. Where a file has both, the Java name applies, and the other is reported as unused.
 
+use coreline_formats::{Error, failure};
 use std::collections::BTreeMap;
 
 /// The names that differ in nothing else.
@@ -25,7 +26,7 @@ const CHECK_OF_HOST: &str = "ssl.endpoint.identification.algorithm";
 ///
 /// # Errors
 /// A file cannot be read, or the credentials are incomplete.
-pub(super) fn translate(settings: &mut BTreeMap<String, String>) -> Result<(), String> {
+pub(super) fn translate(settings: &mut BTreeMap<String, String>) -> Result<(), Error> {
     for (theirs, ours) in SYNONYMS {
         if !settings.contains_key(ours)
             && let Some(value) = settings.remove(theirs)
@@ -43,7 +44,7 @@ pub(super) fn translate(settings: &mut BTreeMap<String, String>) -> Result<(), S
     Ok(())
 }
 
-fn translate_user(settings: &mut BTreeMap<String, String>) -> Result<(), String> {
+fn translate_user(settings: &mut BTreeMap<String, String>) -> Result<(), Error> {
     let module = match settings.get("sasl.mechanism").map(|name| name.to_uppercase()) {
         _ if settings.contains_key(super::JAAS) => return Ok(()),
         Some(name) if name == "PLAIN" => "plain.PlainLoginModule",
@@ -59,11 +60,11 @@ fn translate_user(settings: &mut BTreeMap<String, String>) -> Result<(), String>
             Ok(())
         }
         [None, None] => Ok(()),
-        _ => Err("expected both sasl.username and sasl.password, got only one".to_owned()),
+        _ => Err("expected both sasl.username and sasl.password, got only one".into()),
     }
 }
 
-fn translate_certificates(settings: &mut BTreeMap<String, String>) -> Result<(), String> {
+fn translate_certificates(settings: &mut BTreeMap<String, String>) -> Result<(), Error> {
     if let Some(check) = settings.get_mut(CHECK_OF_HOST).filter(|check| *check == "none") {
         check.clear();
     }
@@ -75,7 +76,7 @@ fn translate_certificates(settings: &mut BTreeMap<String, String>) -> Result<(),
         let file = settings.remove(&format!("{prefix}.location")).filter(|file| file != "probe");
         let read = |file: String| {
             let text = std::fs::read(&file).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
-            text.map_err(|cause| format!("{prefix}.location: {file}: {cause}; expected a PEM file"))
+            text.map_err(|cause| failure!("{prefix}.location: {file}: {cause}; expected a PEM file"))
         };
         if let Some(text) = file.map(read).transpose()?.or_else(|| settings.remove(&format!("{prefix}.pem"))) {
             settings.insert(key.to_owned(), text);
@@ -96,7 +97,7 @@ mod tests {
     use coreline_security::jaas::JaasEntry;
     use proptest::prelude::*;
 
-    fn translated(pairs: &[(&str, &str)]) -> Result<BTreeMap<String, String>, String> {
+    fn translated(pairs: &[(&str, &str)]) -> Result<BTreeMap<String, String>, Error> {
         let mut settings = pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         translate(&mut settings).map(|()| settings)
     }
@@ -104,7 +105,9 @@ mod tests {
     #[test]
     fn files_are_read_only_if_they_are_used() {
         let missing = ("ssl.ca.location", "/no/such");
-        assert!(translated(&[("security.protocol", "ssl"), missing]).is_err_and(|why| why.starts_with(missing.0)));
+        assert!(
+            translated(&[("security.protocol", "ssl"), missing]).is_err_and(|why| why.message().starts_with(missing.0))
+        );
         for other in [("security.protocol", "plaintext"), ("ssl.truststore.location", "/a")] {
             let found = translated(&[("security.protocol", "ssl"), other, missing]).expect("not read");
             assert!(found.contains_key(missing.0));

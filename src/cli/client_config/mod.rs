@@ -16,6 +16,7 @@ use crate::config::load::ThisProcess;
 use crate::table::joined;
 use coreline_config::replace_variables_of_client;
 use coreline_connection::{ConnectOptions, Security};
+use coreline_formats::{Error, failure};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -32,7 +33,7 @@ const PROVIDERS: &str = "config.providers";
 
 /// Returns the settings of connections that a properties file has. `otherwise` has the values of those that are
 /// missing.
-pub(crate) fn options_of_file(file: Option<&Path>, otherwise: ConnectOptions) -> Result<ConnectOptions, String> {
+pub(crate) fn options_of_file(file: Option<&Path>, otherwise: ConnectOptions) -> Result<ConnectOptions, Error> {
     let mut config = ClientConfig::read(file, &[])?;
     let options = config.connection(otherwise)?;
     config.finish(Part::Admin)?;
@@ -40,7 +41,7 @@ pub(crate) fn options_of_file(file: Option<&Path>, otherwise: ConnectOptions) ->
 }
 
 /// Returns the settings of TLS and SASL in a file, for a broker to use. Warns of all others.
-pub(crate) fn security_of_file(file: Option<&Path>) -> Result<BTreeMap<String, String>, String> {
+pub(crate) fn security_of_file(file: Option<&Path>) -> Result<BTreeMap<String, String>, Error> {
     let mut config = ClientConfig::read(file, &[])?;
     check_protocol(&config.0)?;
     config.refuse_rest(Part::Admin)?;
@@ -62,7 +63,7 @@ impl fmt::Debug for ClientConfig {
 impl ClientConfig {
     /// Reads a properties file and `key=value` flags, which take precedence over the file. As in Kafka's clients, blanks
     /// around a value do not count, and passwords may be variables such as `${file:/run/secrets/kafka:password}`.
-    pub(crate) fn read(file: Option<&Path>, flags: &[String]) -> Result<Self, String> {
+    pub(crate) fn read(file: Option<&Path>, flags: &[String]) -> Result<Self, Error> {
         let mut settings = file.map(read_properties).transpose()?.unwrap_or_default();
         for flag in flags {
             settings.extend(split_flag(flag)?);
@@ -86,27 +87,27 @@ impl ClientConfig {
     }
 
     /// Takes a setting that is a number.
-    pub(crate) fn take_number<T: FromStr>(&mut self, key: &str) -> Result<Option<T>, String> {
+    pub(crate) fn take_number<T: FromStr>(&mut self, key: &str) -> Result<Option<T>, Error> {
         let parse = |text: String| {
             text.trim()
                 .parse()
-                .map_err(|_| format!("Invalid value {text} for configuration {key}: expected a number in its range"))
+                .map_err(|_| failure!("Invalid value {text} for configuration {key}: expected a number in its range"))
         };
         self.take(key).map(parse).transpose()
     }
 
     /// Takes a setting that is `true` or `false`.
-    pub(crate) fn take_bool(&mut self, key: &str) -> Result<Option<bool>, String> {
+    pub(crate) fn take_bool(&mut self, key: &str) -> Result<Option<bool>, Error> {
         let parse = |text: String| match text.trim().to_lowercase().as_str() {
             "true" => Ok(true),
             "false" => Ok(false),
-            _ => Err(format!("Invalid value {text} for configuration {key}: expected true or false")),
+            _ => Err(failure!("Invalid value {text} for configuration {key}: expected true or false")),
         };
         self.take(key).map(parse).transpose()
     }
 
     /// Takes the settings of connections. `otherwise` has the values of those that are missing.
-    pub(crate) fn connection(&mut self, otherwise: ConnectOptions) -> Result<ConnectOptions, String> {
+    pub(crate) fn connection(&mut self, otherwise: ConnectOptions) -> Result<ConnectOptions, Error> {
         let (api, request) = (self.take_number("default.api.timeout.ms")?, self.take_number("request.timeout.ms")?);
         let connect = self.take_number("socket.connection.setup.timeout.ms")?;
         // A timeout of 0 would wait for ever.
@@ -121,7 +122,7 @@ impl ClientConfig {
     }
 
     /// Takes the settings of TLS and SASL that mean something here.
-    fn security(&mut self) -> Result<Security, String> {
+    fn security(&mut self) -> Result<Security, Error> {
         check_protocol(&self.0)?;
         let asked = RefCell::new(BTreeSet::new());
         let security = read_security(&|key| {
@@ -138,17 +139,17 @@ impl ClientConfig {
     }
 
     /// Takes `enable.idempotence` of a producer that waits for these acknowledgements.
-    pub(crate) fn take_idempotence(&mut self, acks: i16) -> Result<Option<bool>, String> {
+    pub(crate) fn take_idempotence(&mut self, acks: i16) -> Result<Option<bool>, Error> {
         match self.take_bool("enable.idempotence")? {
             Some(true) if acks != -1 => {
-                Err(format!("enable.idempotence=true needs acks=all, got acks={acks}: change one of them"))
+                Err(failure!("enable.idempotence=true needs acks=all, got acks={acks}: change one of them"))
             }
             found => Ok(found),
         }
     }
 
     /// Refuses the settings that nothing has taken, if they would change the result of a command. Drops those that it meets.
-    fn refuse_rest(&mut self, part: Part) -> Result<(), String> {
+    fn refuse_rest(&mut self, part: Part) -> Result<(), Error> {
         for (key, value) in std::mem::take(&mut self.0) {
             if !results::is_met(part, &key, &value)? {
                 self.0.insert(key, value);
@@ -158,7 +159,7 @@ impl ClientConfig {
     }
 
     /// Does that, and names the other settings that nothing has taken, like Kafka's clients.
-    pub(crate) fn finish(mut self, part: Part) -> Result<(), String> {
+    pub(crate) fn finish(mut self, part: Part) -> Result<(), Error> {
         self.refuse_rest(part)?;
         // The flag --bootstrap-server takes precedence, as in Kafka.
         self.0.remove("bootstrap.servers");
@@ -171,9 +172,9 @@ impl ClientConfig {
 }
 
 /// Reads a file in the format of Java's `Properties`. If a key is set twice, the last value counts.
-pub(crate) fn read_properties(path: &Path) -> Result<BTreeMap<String, String>, String> {
-    let file = std::fs::read(path).map_err(|e| format!("{}: {e}", path.display()))?;
-    let found = coreline_config::read_properties(&file).map_err(|e| format!("{}: {e}", path.display()))?;
+pub(crate) fn read_properties(path: &Path) -> Result<BTreeMap<String, String>, Error> {
+    let file = std::fs::read(path).map_err(|e| failure!("{}: {e}", path.display()))?;
+    let found = coreline_config::read_properties(&file).map_err(|e| failure!("{}: {e}", path.display()))?;
     Ok(found.into_iter().map(|property| (property.key, property.value)).collect())
 }
 
@@ -183,10 +184,10 @@ pub(crate) fn read_settings(
     file: Option<&Path>,
     flag: &str,
     settings: &[String],
-) -> Result<BTreeMap<String, String>, String> {
+) -> Result<BTreeMap<String, String>, Error> {
     let mut found = file.map(read_properties).transpose()?.unwrap_or_default();
     for setting in settings {
-        let (name, value) = setting.split_once('=').ok_or_else(|| format!("{flag} {setting}: expected name=value"))?;
+        let (name, value) = setting.split_once('=').ok_or_else(|| failure!("{flag} {setting}: expected name=value"))?;
         found.insert(name.to_owned(), value.to_owned());
     }
     Ok(found)
@@ -194,7 +195,7 @@ pub(crate) fn read_settings(
 
 /// Splits `key=value`, or a list such as `acks=1,linger.ms=5`. A comma that no other key follows is part of the value,
 /// and so is everything up to the semicolon of `sasl.jaas.config`, whose passwords may look like keys.
-fn split_flag(flag: &str) -> Result<Vec<(String, String)>, String> {
+fn split_flag(flag: &str) -> Result<Vec<(String, String)>, Error> {
     let is_key = |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
     let mut found: Vec<(String, String)> = Vec::new();
     let is_open = |(key, value): &(String, String)| key.ends_with(JAAS) && !value.trim_end().ends_with(';');
@@ -207,7 +208,7 @@ fn split_flag(flag: &str) -> Result<Vec<(String, String)>, String> {
         } else {
             // The rest may be a password.
             let word = part.split(|c: char| c.is_whitespace() || c == '=').next().unwrap_or_default();
-            return Err(format!("{word:?}: expected key=value"));
+            return Err(failure!("{word:?}: expected key=value"));
         }
     }
     Ok(found)
@@ -218,12 +219,12 @@ fn is_of_security(key: &str) -> bool {
 }
 
 /// Refuses settings of TLS and SASL without `security.protocol`, which says whether to use them.
-fn check_protocol(settings: &BTreeMap<String, String>) -> Result<(), String> {
+fn check_protocol(settings: &BTreeMap<String, String>) -> Result<(), Error> {
     let keys: Vec<&str> = settings.keys().map(String::as_str).filter(|key| is_of_security(key)).collect();
     if keys.is_empty() || settings.get("security.protocol").is_some_and(|protocol| !protocol.trim().is_empty()) {
         return Ok(());
     }
-    Err(format!(
+    Err(failure!(
         "{}: set security.protocol, too: SSL, SASL_SSL or SASL_PLAINTEXT to use these settings, PLAINTEXT to connect \
          without them",
         keys.join(", ")
@@ -234,7 +235,7 @@ fn check_protocol(settings: &BTreeMap<String, String>) -> Result<(), String> {
 mod tests {
     use super::*;
 
-    fn config(text: &str) -> Result<ClientConfig, String> {
+    fn config(text: &str) -> Result<ClientConfig, Error> {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), text).expect("written");
         ClientConfig::read(Some(file.path()), &[])
@@ -247,8 +248,11 @@ mod tests {
         let pairs: Vec<(&str, &str)> = settings.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
         assert_eq!(pairs, [("a", "3"), ("b", "two words"), ("empty", "")]);
         assert!(config(text).expect("valid").take("a").is_some_and(|a| a == "3"), "a mark is no part of the text");
-        assert!(config("a=1\nb=\\uzzzz").is_err_and(|e| e.contains("line 2: ")));
-        assert!(ClientConfig::read(Some(Path::new("/no/such/file")), &[]).is_err_and(|e| e.contains("/no/such/file")));
+        assert!(config("a=1\nb=\\uzzzz").is_err_and(|e| e.message().contains("line 2: ")));
+        assert!(
+            ClientConfig::read(Some(Path::new("/no/such/file")), &[])
+                .is_err_and(|e| e.message().contains("/no/such/file"))
+        );
     }
 
     #[test]
@@ -282,7 +286,7 @@ mod tests {
         assert_eq!(taken.each_ref().map(Option::as_deref), [Some("hunter2"), Some("PEM")]);
         assert!(found.0.is_empty(), "{found:?}");
         let missing = config(&format!("{providers}ssl.key.password=${{f:/no/such:password}}"));
-        assert!(missing.is_err_and(|error| error.starts_with("ssl.key.password: ")));
+        assert!(missing.is_err_and(|error| error.message().starts_with("ssl.key.password: ")));
     }
 
     #[test]
@@ -296,7 +300,7 @@ mod tests {
         assert_eq!((options.connect_timeout, options.response_timeout), (CONNECT_TIMEOUT, Duration::from_secs(60)));
         let mut set = config("request.timeout.ms=soon").expect("valid");
         let error = set.connection(Duration::from_secs(60).into()).expect_err("no number");
-        assert!(error.contains("soon") && error.contains("request.timeout.ms"), "{error}");
+        assert!(error.message().contains("soon") && error.message().contains("request.timeout.ms"), "{error}");
     }
 
     #[test]
@@ -305,7 +309,7 @@ mod tests {
             let mut config = config(text).expect("a file");
             let options = config.connection(Duration::from_secs(60).into())?;
             let rest: Vec<String> = config.0.into_keys().collect();
-            Ok::<_, String>((options.security.login.is_some(), rest.join(" ")))
+            Ok::<_, Error>((options.security.login.is_some(), rest.join(" ")))
         };
         let jaas = "sasl.jaas.config=M required username=\"a\" password=\"hunter2\";";
         let plain = format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.login.class=x\n{jaas}");
@@ -318,7 +322,7 @@ mod tests {
             ("security.protocol=SASL_SSL", "sasl.mechanism: GSSAPI"),
         ] {
             let error = options(text).expect_err(expected);
-            assert!(error.starts_with(expected) && !error.contains("hunter2"), "{text}: {error}");
+            assert!(error.message().starts_with(expected) && !error.message().contains("hunter2"), "{text}: {error}");
         }
         let debug = format!("{:?}", config(&plain).expect("a file"));
         assert!(debug.contains("sasl.jaas.config") && !debug.contains("hunter2"), "{debug}");
@@ -331,6 +335,6 @@ mod tests {
         let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
         assert_eq!(found, [pair("sasl.jaas.config", jaas), pair("acks", "1")]);
         let error = split_flag("sasl.jaas.config M password:hunter2").expect_err("no value");
-        assert_eq!(error, "\"sasl.jaas.config\": expected key=value");
+        assert_eq!(error.message(), "\"sasl.jaas.config\": expected key=value");
     }
 }

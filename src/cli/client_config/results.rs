@@ -1,6 +1,8 @@
 //! The settings that change what a command writes, reads, or whom it trusts. One that a command has not taken is refused, unless
 //! its value asks for what the command does anyway. All others only tune a client, and are listed as unused.
 
+use coreline_formats::{Error, failure};
+
 /// What a command does with records. One file may serve all commands, so each looks only at the settings of its part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
@@ -45,7 +47,7 @@ const SETTINGS: &[Row] = &[
 ///
 /// # Errors
 /// The result would differ from the one that the setting asks for.
-pub(super) fn is_met(part: Part, key: &str, value: &str) -> Result<bool, String> {
+pub(super) fn is_met(part: Part, key: &str, value: &str) -> Result<bool, Error> {
     let row = SETTINGS.iter().find(|(of, name, _)| *name == key && [part, Part::Admin].contains(of));
     let Some((_, _, harmless)) = row else { return Ok(false) };
     let name = value.rsplit('.').next().unwrap_or(value);
@@ -53,7 +55,7 @@ pub(super) fn is_met(part: Part, key: &str, value: &str) -> Result<bool, String>
         return Ok(true);
     }
     let other = harmless.first().map(|one| format!(", or set it to {one}")).unwrap_or_default();
-    Err(format!(
+    Err(failure!(
         "{key}={value} would change the result, and this command cannot honour it: remove it from the client settings{other}"
     ))
 }

@@ -25,6 +25,7 @@ use coreline_client::users::{fill_randomly, random_salt};
 use coreline_cluster::controller::meta_properties::new_id;
 use coreline_config::METRICS_TOKEN;
 use coreline_config::founding::MARKER;
+use coreline_formats::{Error, failure};
 use coreline_security::Secret;
 use coreline_security::certificate_authority::Authority;
 use coreline_security::protocol::{Mechanism, ScramHash};
@@ -71,12 +72,12 @@ pub(super) struct InitArgs {
     dry_run: DryRun,
 }
 
-fn failed(path: &Path) -> impl Fn(io::Error) -> String {
-    move |cause| format!("{}: {cause}", path.display())
+fn failed(path: &Path) -> impl Fn(io::Error) -> Error {
+    move |cause| failure!("{}: {cause}", path.display())
 }
 
 /// Runs the command. Returns its output.
-pub(super) fn run(args: &InitArgs, as_json: bool) -> Result<String, String> {
+pub(super) fn run(args: &InitArgs, as_json: bool) -> Result<String, Error> {
     let directory = std::path::absolute(&args.directory).map_err(failed(&args.directory))?;
     let (known, password) = (read_plan(&directory)?, random_text()?);
     let is_new = known.is_none();
@@ -103,15 +104,15 @@ pub(super) fn run(args: &InitArgs, as_json: bool) -> Result<String, String> {
 }
 
 /// Returns `None` for a directory that is missing or empty.
-fn read_plan(directory: &Path) -> Result<Option<Plan>, String> {
+fn read_plan(directory: &Path) -> Result<Option<Plan>, Error> {
     let file = directory.join(PLAN);
     if let Some(bytes) = read_if_there(&file).map_err(failed(&file))? {
-        let corrupt = |error| format!("{}: {error}; restore the file from a copy", file.display());
+        let corrupt = |error| failure!("{}: {error}; restore the file from a copy", file.display());
         return serde_json::from_slice(&bytes).map(Some).map_err(corrupt);
     }
     match names(directory).map_err(failed(directory))?.iter().min() {
         None => Ok(None),
-        Some(name) => Err(format!(
+        Some(name) => Err(failure!(
             "{}: expected an empty directory or one with {PLAN}, found {name}; choose a new directory",
             directory.display()
         )),
@@ -119,33 +120,33 @@ fn read_plan(directory: &Path) -> Result<Option<Plan>, String> {
 }
 
 /// Returns 256 random bits as text that needs no quotes anywhere.
-fn random_text() -> Result<String, String> {
+fn random_text() -> Result<String, Error> {
     let mut bytes = [0; 32];
     fill_randomly(&mut bytes)?;
     Ok(hex::encode(bytes))
 }
 
-fn settings_of(args: &InitArgs) -> Result<BTreeMap<String, String>, String> {
+fn settings_of(args: &InitArgs) -> Result<BTreeMap<String, String>, Error> {
     let read = |text: &SecretText| crate::units::setting(&text.0).map(|(key, value)| (key.to_owned(), value));
     args.settings.iter().map(read).collect()
 }
 
-fn new_plan(args: &InitArgs, password: &str) -> Result<Plan, String> {
+fn new_plan(args: &InitArgs, password: &str) -> Result<Plan, Error> {
     let has_place = |url: &str| STORES.iter().any(|store| url.strip_prefix(store).is_some_and(|rest| !rest.is_empty()));
     if let Some(url) = args.backup.as_ref().filter(|url| !has_place(url)) {
-        return Err(format!(
+        return Err(failure!(
             "--backup: expected s3://bucket/prefix, gs://bucket/prefix, az://container/prefix or file:///directory, got {url}"
         ));
     }
     if let Some(path) = args.data_dir.as_ref().filter(|path| !path.starts_with('/') || path.contains(',')) {
-        return Err(format!("--data-dir: expected one absolute path, got {path}"));
+        return Err(failure!("--data-dir: expected one absolute path, got {path}"));
     }
     let iterations = NonZeroU32::new(*ITERATIONS.start()).expect("Kafka's minimum is 4096");
     let credential = |hash| {
         let salt = random_salt()?;
         let salted = base64::encode(salted_password(hash, &Secret::new(password), &salt, iterations).expose());
         let (mechanism, salt) = (Mechanism::Scram(hash).name(), base64::encode(&salt));
-        Ok::<_, String>(format!("{mechanism}=[name={ADMINISTRATOR},salt={salt},saltedpassword={salted}]"))
+        Ok::<_, Error>(format!("{mechanism}=[name={ADMINISTRATOR},salt={salt},saltedpassword={salted}]"))
     };
     Ok(Plan {
         cluster_id: new_id(random_bytes),
@@ -159,14 +160,14 @@ fn new_plan(args: &InitArgs, password: &str) -> Result<Plan, String> {
 }
 
 /// Refuses flags that would make new nodes differ from the others.
-fn check_same(args: &InitArgs, plan: &Plan) -> Result<(), String> {
+fn check_same(args: &InitArgs, plan: &Plan) -> Result<(), Error> {
     let differing = [
         ("--backup", args.backup.is_some() && args.backup != plan.backup),
         ("--data-dir", args.data_dir.is_some() && args.data_dir != plan.data_dir),
         ("--set", settings_of(args)?.iter().any(|(key, value)| plan.settings.get(key) != Some(value))),
     ];
     differing.iter().find(|(_, differs)| *differs).map_or(Ok(()), |(flag, _)| {
-        Err(format!(
+        Err(failure!(
             "{flag} differs from the call that created this cluster: omit it. To change the cluster, use `coreline setting \
              set`, or edit the {SERVER} of all nodes"
         ))
@@ -174,7 +175,7 @@ fn check_same(args: &InitArgs, plan: &Plan) -> Result<(), String> {
 }
 
 /// Writes what a new cluster has once. Returns its CA.
-fn begin(directory: &Path, plan: &Plan, password: &str, now: SystemTime) -> Result<Authority, String> {
+fn begin(directory: &Path, plan: &Plan, password: &str, now: SystemTime) -> Result<Authority, Error> {
     // Only here is this machine known to be that of the nodes. Elsewhere, a missing directory is a missing mount.
     if let Some(store) = store_directory(plan).filter(|_| is_local(plan)) {
         fs::create_dir_all(store).map_err(failed(store))?;
@@ -207,7 +208,7 @@ fn write_folder(
     key: &str,
     authority: &str,
     is_new: bool,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let (folder, unfinished) = (directory.join(node.folder()), directory.join(format!(".{}.tmp", node.folder())));
     fs::create_dir_all(&unfinished).map_err(failed(&unfinished))?;
     for (name, text, mode) in [

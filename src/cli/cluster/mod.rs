@@ -10,6 +10,7 @@ use crate::balance::output::{Report, Status};
 use crate::balance::{PLAN_WINDOW, TaskArgs, connect};
 use coreline_client::balance::{Balancer, moves_in_words};
 use coreline_formats::protocol::balance::{Action, Scope};
+use coreline_formats::{Error, failure};
 use std::time::Duration;
 
 /// Set up a production cluster, add nodes to it, and balance it.
@@ -45,7 +46,7 @@ enum Command {
 ///
 /// # Errors
 /// Returns a message for the user if the cluster cannot be reached, refuses the command or is unhealthy.
-pub(crate) fn run(args: &ClusterArgs) -> Result<String, String> {
+pub(crate) fn run(args: &ClusterArgs) -> Result<String, Error> {
     let (task, cancel) = match &args.command {
         Command::Init(own) => return init::run(own, args.common.json),
         Command::Balance { task, cancel } => (task, cancel),
@@ -55,7 +56,7 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<String, String> {
     Ok(report.format(args.common.json))
 }
 
-fn cancel_run(balancer: &mut Balancer, task: &TaskArgs) -> Result<Report, String> {
+fn cancel_run(balancer: &mut Balancer, task: &TaskArgs) -> Result<Report, Error> {
     let has_changed = balancer.alter(Action::CancelBalance, -1, task.dry_run.is_on)?;
     let state = balancer.describe(Scope::Current, -1, Duration::ZERO)?;
     if task.dry_run.is_on {
@@ -73,11 +74,11 @@ fn cancel_run(balancer: &mut Balancer, task: &TaskArgs) -> Result<Report, String
     Ok(Report { status: Status::Cancelled, summary: summary.to_owned(), state })
 }
 
-fn balance(balancer: &mut Balancer, task: &TaskArgs) -> Result<Report, String> {
+fn balance(balancer: &mut Balancer, task: &TaskArgs) -> Result<Report, Error> {
     balancer.alter(Action::Balance, -1, true)?;
     let state = balancer.describe(Scope::Balance, -1, PLAN_WINDOW)?;
     if let Some(why) = state.paused.as_ref().filter(|_| !state.is_running) {
-        return Err(format!("the cluster cannot be balanced now, because {why}. See `coreline status`"));
+        return Err(failure!("the cluster cannot be balanced now, because {why}. See `coreline status`"));
     }
     let plan = moves_in_words(&state.planned);
     if state.planned.count + state.displaced_leaders == 0 && !state.is_running {

@@ -8,6 +8,7 @@
 //! | `a:19092,a:19093`, the first | 19092 | 19094 | 19095 | 19096 |
 
 use coreline_config::Endpoint;
+use coreline_formats::{Error, failure};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -24,7 +25,7 @@ pub(super) struct Address {
 }
 
 impl Address {
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self, Error> {
         let text = text.trim().to_lowercase();
         let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(&text);
         let (host, port) = match Endpoint::parse(&text).filter(|_| bare.parse::<IpAddr>().is_err()) {
@@ -109,7 +110,7 @@ pub(super) struct Plan {
 
 impl Plan {
     /// Adds the nodes that are new, and returns all that are named. `racks` is empty, or has one for each address.
-    pub(super) fn add(&mut self, addresses: &[Address], racks: &[String]) -> Result<Vec<Node>, String> {
+    pub(super) fn add(&mut self, addresses: &[Address], racks: &[String]) -> Result<Vec<Node>, Error> {
         self.check(addresses, racks)?;
         let (is_new, mut named) = (self.nodes.is_empty(), Vec::new());
         for (at, address) in addresses.iter().enumerate() {
@@ -117,14 +118,17 @@ impl Plan {
             if let Some(known) = self.nodes.iter().find(|node| node.is_at(address)) {
                 if rack.is_some() && rack != known.rack {
                     let before = known.rack.as_ref().map_or("no rack".to_owned(), |rack| format!("the rack {rack}"));
-                    return Err(format!("--racks: node {} has {before}; change it in its server.properties", known.id));
+                    return Err(failure!(
+                        "--racks: node {} has {before}; change it in its server.properties",
+                        known.id
+                    ));
                 }
                 named.push(known.id);
                 continue;
             }
             if self.nodes.first().is_some_and(|first| first.rack.is_some() != rack.is_some()) {
                 let (has, step) = if rack.is_some() { ("no racks", "omit") } else { ("racks", "add") };
-                return Err(format!("the nodes of this cluster have {has}: {step} --racks"));
+                return Err(failure!("the nodes of this cluster have {has}: {step} --racks"));
             }
             let id = self.nodes.iter().map(|node| node.id).max().unwrap_or(0).saturating_add(1);
             let ports = self.free_ports(address, &addresses[at + 1..])?;
@@ -137,52 +141,53 @@ impl Plan {
         Ok(self.nodes.iter().filter(|node| named.contains(&node.id)).cloned().collect())
     }
 
-    fn check(&self, addresses: &[Address], racks: &[String]) -> Result<(), String> {
+    fn check(&self, addresses: &[Address], racks: &[String]) -> Result<(), Error> {
         let count = addresses.len();
         if self.nodes.is_empty() && count < COPIES {
-            return Err(format!(
+            return Err(failure!(
                 "--nodes: expected at least {COPIES} nodes for a new cluster, got {count}. To add nodes, name the \
                  directory of their cluster. For one machine, use HOST:PORT, as in localhost:19092,localhost:29092,…"
             ));
         }
         if !racks.is_empty() && racks.len() != count || racks.iter().any(|rack| rack.trim().is_empty()) {
-            return Err(format!("--racks: expected a name for each of the {count} nodes, got {:?}", racks.join(",")));
+            return Err(failure!("--racks: expected a name for each of the {count} nodes, got {:?}", racks.join(",")));
         }
         let mut seen = BTreeSet::new();
         if let Some(twice) = addresses.iter().find(|one| !seen.insert((&one.host, one.clients_port()))) {
-            return Err(format!("--nodes: {} is listed twice; give each node its own HOST:PORT", twice.host));
+            return Err(failure!("--nodes: {} is listed twice; give each node its own HOST:PORT", twice.host));
         }
         let is_alone = |node: &&Node| self.data_dir.is_some() && !self.has_neighbours(node);
         let is_joined = |node: &&Node| addresses.iter().any(|one| one.host == node.host && !node.is_at(one));
         if let Some(Node { id, host, .. }) = self.nodes.iter().filter(is_alone).find(is_joined) {
-            return Err(format!("--nodes: node {id} uses the whole --data-dir of {host}; choose another machine"));
+            return Err(failure!("--nodes: node {id} uses the whole --data-dir of {host}; choose another machine"));
         }
         let hosts = addresses.iter().map(|one| &one.host).chain(self.nodes.iter().map(|node| &node.host));
         match hosts.partition::<Vec<_>, _>(|host| is_loopback(host)) {
             (local, others) if local.is_empty() || others.is_empty() => Ok(()),
-            (local, others) => Err(format!(
+            (local, others) => Err(failure!(
                 "--nodes: the node on {} could not reach {}; use a name or address that other machines reach",
-                others[0], local[0]
+                others[0],
+                local[0]
             )),
         }
     }
 
     /// Returns the ports of a new node. Those for the clients of the `later` ones stay free.
-    fn free_ports(&self, address: &Address, later: &[Address]) -> Result<Ports, String> {
+    fn free_ports(&self, address: &Address, later: &[Address]) -> Result<Ports, Error> {
         let Address { host, port } = address;
         let neighbours = self.nodes.iter().filter(|node| share_ports(&node.host, host));
         let later = later.iter().filter(|other| share_ports(&other.host, host)).map(Address::clients_port);
         let taken: BTreeSet<u16> = neighbours.flat_map(|node| node.ports.all()).chain(later).collect();
         let clients = address.clients_port();
         if taken.contains(&clients) {
-            return Err(format!("--nodes: another node on {host} uses the port {clients}; choose another HOST:PORT"));
+            return Err(failure!("--nodes: another node on {host} uses the port {clients}; choose another HOST:PORT"));
         }
         if port.is_none() && USUAL_PORTS.all().iter().all(|usual| !taken.contains(usual)) {
             return Ok(USUAL_PORTS);
         }
         let free: Vec<u16> = (clients..=u16::MAX).filter(|port| !taken.contains(port)).take(4).collect();
         let [clients, controllers, brokers, metrics] = free[..] else {
-            return Err(format!("--nodes: a node needs 3 more ports above {clients}; choose a lower port on {host}"));
+            return Err(failure!("--nodes: a node needs 3 more ports above {clients}; choose a lower port on {host}"));
         };
         Ok(Ports { clients, controllers, brokers, metrics })
     }
@@ -216,7 +221,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn add(plan: &mut Plan, nodes: &str, racks: &str) -> Result<Vec<Node>, String> {
+    fn add(plan: &mut Plan, nodes: &str, racks: &str) -> Result<Vec<Node>, Error> {
         let addresses = nodes.split(',').map(Address::parse).collect::<Result<Vec<_>, _>>()?;
         plan.add(&addresses, &racks.split_terminator(',').map(str::to_owned).collect::<Vec<_>>())
     }
@@ -234,7 +239,7 @@ mod tests {
         for (nodes, racks, expected) in
             [("g", "", "add --racks"), ("a", "y", "has the rack x"), ("a:9094", "x", "uses")]
         {
-            assert!(add(&mut plan, nodes, racks).is_err_and(|why| why.contains(expected)), "{nodes}");
+            assert!(add(&mut plan, nodes, racks).is_err_and(|why| why.message().contains(expected)), "{nodes}");
         }
     }
 
@@ -243,7 +248,7 @@ mod tests {
         let mut plan = Plan { data_dir: Some("/data".to_owned()), ..Plan::default() };
         add(&mut plan, "a:1000,a:2000,b", "").expect("valid");
         assert!(add(&mut plan, "a:3000,b", "").is_ok());
-        assert!(add(&mut plan, "b:3000", "").is_err_and(|why| why.contains("node 3 uses the whole")));
+        assert!(add(&mut plan, "b:3000", "").is_err_and(|why| why.message().contains("node 3 uses the whole")));
     }
 
     #[test]
@@ -256,7 +261,10 @@ mod tests {
             ("localhost,127.0.0.1,127.0.0.2", "", "uses the port 9092"),
             ("a,b,c:65534", "", "choose a lower port"),
         ] {
-            assert!(add(&mut Plan::default(), nodes, racks).is_err_and(|why| why.contains(expected)), "{nodes}");
+            assert!(
+                add(&mut Plan::default(), nodes, racks).is_err_and(|why| why.message().contains(expected)),
+                "{nodes}"
+            );
         }
         for wrong in ["", "a:", "a:0", "a:70000", "0.0.0.0", "[::]:1", "9092", "10.0.0", "SSL://a:1", "a b", "*.a"] {
             assert!(Address::parse(wrong).is_err(), "{wrong}");

@@ -7,6 +7,7 @@ use coreline_config::{
     BrokerConfig, Endpoint, Unused, VariableSource, backup, deletion, is_password, is_value_used, keys,
     parse_properties, racks, replace_variables, tiering, topic_key, unused_settings,
 };
+use coreline_formats::{Error, failure};
 use coreline_security::keyring;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -135,7 +136,7 @@ pub(super) struct NodeFiles {
 impl NodeFiles {
     /// # Errors
     /// A node would not start with these settings.
-    pub(super) fn new(plan: &Plan, node: &Node) -> Result<Self, String> {
+    pub(super) fn new(plan: &Plan, node: &Node) -> Result<Self, Error> {
         let (own, quorum) = (of_node(plan, node), of_quorum(plan));
         let is_fixed = |key: &&String| {
             own.iter().chain(&quorum).any(|(fixed, _)| fixed == *key)
@@ -143,12 +144,12 @@ impl NodeFiles {
                 || key.starts_with("coreline.founding.")
         };
         if let Some(key) = plan.settings.keys().find(is_fixed) {
-            return Err(format!("--set {key}: this follows from --nodes, --racks, --data-dir and --backup; omit it"));
+            return Err(failure!("--set {key}: this follows from --nodes, --racks, --data-dir and --backup; omit it"));
         }
         let given = Vec::from_iter(plan.settings.clone());
         if let Some(Unused { key, why }) = unused_settings(&given).iter().find(|unused| topic_key(&unused.key).is_ok())
         {
-            return Err(format!("--set {key} would have no effect: {why}"));
+            return Err(failure!("--set {key} would have no effect: {why}"));
         }
         let mut more = plan.settings.clone();
         // Without the nodes and the administrator among them, the cluster would never form.
@@ -212,7 +213,7 @@ impl NodeFiles {
     }
 
     /// Reads the files as a node does.
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), Error> {
         let found = parse_properties(&self.server).map_err(|error| error.to_string())?;
         let file = Path::new("/").join(SERVER);
         let mut values: BTreeMap<_, _> =
@@ -230,7 +231,7 @@ impl VariableSource for NodeFiles {
         None
     }
 
-    fn file(&self, path: &Path) -> Result<Option<Vec<u8>>, String> {
+    fn file(&self, path: &Path) -> Result<Option<Vec<u8>>, Error> {
         Ok(path.ends_with(SECRETS).then(|| self.secrets.clone().into_bytes()))
     }
 }

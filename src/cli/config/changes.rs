@@ -7,6 +7,7 @@ use coreline_client::in_words::printable;
 use coreline_cluster::controller::default_replicas::{factor_for, min_in_sync};
 use coreline_cluster::controller::required_levels::RELEASE;
 use coreline_config::{BrokerConfig, METRICS_TOKEN, deletion, keys};
+use coreline_formats::Error;
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_formats::protocol::topic_name::STATE_TOPIC;
 use coreline_security::acl_binding::Permission;
@@ -101,7 +102,8 @@ fn schemas(facts: &ClusterFacts) -> Option<String> {
 }
 
 fn useless_acls(facts: &ClusterFacts) -> Option<String> {
-    let useless = Vec::from_iter(facts.acls.iter().filter_map(|acl| acl_mistakes::check(acl).err()));
+    let useless =
+        Vec::from_iter(facts.acls.iter().filter_map(|acl| acl_mistakes::check(acl).err()).map(Error::into_message));
     (!useless.is_empty())
         .then(|| format!("these ACLs stay, but Coreline's tools refuse to add them again: {}", named(&useless, ". ")))
 }

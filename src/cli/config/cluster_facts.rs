@@ -11,7 +11,7 @@ use crate::log::data_dir::{META_PROPERTIES, METADATA, names, read_if_there, topi
 use coreline_client::acls::acls_of;
 use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_client::settings::{Extra, Kind};
-use coreline_client::{Admin, ClusterAccess, Trouble, check_code, error_reason, mirrors};
+use coreline_client::{Admin, ClusterAccess, check_code, error_reason, mirrors};
 use coreline_cluster::controller::meta_properties::MetaProperties;
 use coreline_cluster::controller::raft_log::has_log;
 use coreline_cluster::controller::required_levels::{self, Blocker, RELEASE};
@@ -25,6 +25,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::log::checked_lines::checksum_in_comment;
 use coreline_formats::protocol::describe_node::DescribeNodeRequest;
+use coreline_formats::{Error, failure};
 use coreline_security::{Acl, keyring};
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,11 +69,11 @@ impl ClusterFacts {
     ///
     /// # Errors
     /// Startup would refuse its `meta.properties`.
-    pub(super) fn read(config: &BrokerConfig) -> Result<Option<Self>, String> {
+    pub(super) fn read(config: &BrokerConfig) -> Result<Option<Self>, Error> {
         let path = config.data_dir.join(META_PROPERTIES);
         let has_metadata = names(&config.data_dir.join(METADATA)).is_ok_and(|files| has_log(&files));
         let (true, Ok(Some(file))) = (has_metadata, read_if_there(&path)) else { return Ok(None) };
-        let found = MetaProperties::parse(&file).map_err(|why| format!("{}: {why}", path.display()))?;
+        let found = MetaProperties::parse(&file).map_err(|why| failure!("{}: {why}", path.display()))?;
         let image = topics(&config.data_dir);
         // The file may be that of another machine, which has its data at the same path.
         if found.node_id != config.node_id || image.cluster_id.is_empty() {
@@ -113,16 +114,17 @@ impl ClusterFacts {
     ///
     /// # Errors
     /// It does not respond, or withholds something from this user.
-    pub(super) fn ask(access: &ClusterAccess, node_id: i32) -> Result<Self, String> {
+    pub(super) fn ask(access: &ClusterAccess, node_id: i32) -> Result<Self, Error> {
         let mut client = Client::connect(&access.servers, &access.options)?;
         let mut nodes = brokers(access, &[])?;
         let registered: BTreeSet<i32> = nodes.iter().map(|node| node.id).collect();
         nodes.retain(|node| !node.is_fenced);
-        let told = on_each(&mut nodes, |node| Told::ask(node).map_err(|why| format!("broker {}: {why}", node.id)));
-        let told = told.into_iter().collect::<Result<Vec<Told>, String>>()?;
+        let told =
+            on_each(&mut nodes, |node| Told::ask(node).map_err(|why| why.about(format_args!("broker {}", node.id))));
+        let told = told.into_iter().collect::<Result<Vec<Told>, Error>>()?;
         let acls: Vec<Acl> = match Admin::new(&mut client).describe_acls(&BTreeSet::new(), error_reason) {
-            Err(Trouble::Refused(code, _)) if code == ErrorCode::SecurityDisabled.code() => Vec::new(),
-            described => acls_of(&described.map_err(|why| format!("the ACLs: {why}"))?).collect(),
+            Err(why) if why.has_code(ErrorCode::SecurityDisabled) => Vec::new(),
+            described => acls_of(&described.map_err(|why| why.about("the ACLs"))?).collect(),
         };
         let stored = describe(&mut client, Kind::Broker, &[""], None)?.into_iter().flat_map(|result| result.configs);
         let stored = stored.filter_map(|one| Some((one.name.to_string(), one.value?.to_string()))).collect();
@@ -145,10 +147,10 @@ impl ClusterFacts {
             .collect();
         let old = nodes.iter().zip(&told).filter(|(node, told)| node.id != node_id && told.release < release(RELEASE));
         let too_old = old.map(|(node, _)| Blocker::OldBroker(BrokerId(node.id)).to_string()).collect();
-        let mirrors = mirrors::describe(&mut client, "").map_err(|why| format!("the mirrors: {why}"))?;
+        let mirrors = mirrors::describe(&mut client, "").map_err(|why| why.about("the mirrors"))?;
         let own = nodes.iter().zip(&told).find(|(node, _)| node.id == node_id);
         let running = own.map(|(_, own)| BrokerConfig::from_settings(own.defaults.retention_of_file()));
-        let running = running.transpose().map_err(|_| format!("broker {node_id}: its retention is invalid"))?;
+        let running = running.transpose().map_err(|_| failure!("broker {node_id}: its retention is invalid"))?;
         let stored_for_node = own.map(|(_, own)| own.stored.clone()).unwrap_or_default();
         let is_down = own.is_none() && registered.contains(&node_id);
         let is_encrypted = !told.is_empty() && told.iter().all(|broker| broker.has_key);
@@ -218,7 +220,7 @@ struct Told {
 }
 
 impl Told {
-    fn ask(node: &mut NodeClient) -> Result<Self, String> {
+    fn ask(node: &mut NodeClient) -> Result<Self, Error> {
         let (id, version) = (node.id, node.call(&DescribeNodeRequest)?.version);
         let client = node.client()?;
         let defaults = BrokerDefaults::from_response(&client.call(&BrokerDefaults::request(id))?)?;
@@ -258,12 +260,12 @@ fn describe(
     kind: Kind,
     names: &[&str],
     keys: Option<&[&str]>,
-) -> Result<Vec<DescribeConfigsResult>, String> {
+) -> Result<Vec<DescribeConfigsResult>, Error> {
     let mut results = Admin::new(client).describe_configs(kind, names, keys, Extra::Nothing)?;
     // A topic may have been deleted since it was listed.
     results.retain(|result| result.error_code != ErrorCode::UnknownTopicOrPartition.code());
     for result in &results {
-        check_code(result.error_code, result.error_message.as_ref()).map_err(|why| format!("the settings: {why}"))?;
+        check_code(result.error_code, result.error_message.as_ref()).map_err(|why| why.about("the settings"))?;
     }
     Ok(results)
 }

@@ -5,6 +5,7 @@ use crate::log::data_dir::read_if_there;
 use coreline_cluster::controller::default_replicas::factor_for;
 use coreline_config::shared_defaults::{self, COPY, FILE};
 use coreline_config::{BrokerConfig, Explained, Origin, Setting, explain};
+use coreline_formats::Error;
 use std::collections::BTreeMap;
 
 fn from(origin: Origin, values: BTreeMap<String, String>) -> impl Iterator<Item = Setting> {
@@ -12,13 +13,13 @@ fn from(origin: Origin, values: BTreeMap<String, String>) -> impl Iterator<Item 
 }
 
 /// Lets `config` inherit the defaults in its data directory, as at startup, and returns them.
-pub(super) fn inherit(config: &BrokerConfig) -> Result<BTreeMap<String, String>, String> {
+pub(super) fn inherit(config: &BrokerConfig) -> Result<BTreeMap<String, String>, Error> {
     let [file, copy] = [FILE, COPY].map(|name| read_if_there(&config.data_dir.join(name)).ok().flatten());
     Ok(config.inherit(shared_defaults::read(&config.data_dir, file.as_deref(), copy.as_deref())?))
 }
 
 /// Explains the settings of a node that has read `config` from `settings`. Returns whether its metadata could be read, too.
-pub(super) fn explained(config: &BrokerConfig, settings: &[Setting]) -> Result<(Vec<Explained>, bool), String> {
+pub(super) fn explained(config: &BrokerConfig, settings: &[Setting]) -> Result<(Vec<Explained>, bool), Error> {
     let inherited = inherit(config)?;
     let mut all: Vec<Setting> = from(Origin::Inherited, inherited).chain(settings.iter().cloned()).collect();
     let Some(facts) = ClusterFacts::read(config)? else { return Ok((explain(config, &all), false)) };

@@ -10,6 +10,7 @@ use coreline_config::{
     BrokerConfig, ConfigError, Mistyped, Origin, Override, Property, Setting, VariableSource, add_variables,
     is_password, is_value_used, read_properties, replace_variables,
 };
+use coreline_formats::{Error, failure};
 use coreline_node::security::secret_files::warn_if_open;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,7 +53,7 @@ pub(crate) fn load(
     file: Option<&Path>,
     variables: &[(String, String)],
     overrides: &[Override],
-) -> Result<Loaded, String> {
+) -> Result<Loaded, Error> {
     let volumes = Volumes::of_process();
     let mut loaded = load_on(volumes.as_ref(), file, variables, overrides)?;
     let is_on_volume = |directory: &Path| volumes.as_ref().and_then(|all| all.volume_of(directory)).is_some();
@@ -65,7 +66,7 @@ fn load_on(
     file: Option<&Path>,
     variables: &[(String, String)],
     overrides: &[Override],
-) -> Result<Loaded, String> {
+) -> Result<Loaded, Error> {
     let loaded = load_as_given(file, variables, overrides)?;
     let has_list = loaded.config.as_ref().is_ok_and(|config| config.explicit("log.dirs").is_some());
     let is_decided = overrides.iter().any(|(key, _)| key == "log.dirs" || key == "log.dir" && !has_list);
@@ -73,7 +74,7 @@ fn load_on(
         return Ok(loaded);
     };
     Ok(match volumes.choose(config) {
-        Err(why) => Loaded { misplaced: Some(why), ..loaded },
+        Err(why) => Loaded { misplaced: Some(why.into_message()), ..loaded },
         Ok(Choice { instead: None, warnings }) => Loaded { of_volumes: warnings, ..loaded },
         Ok(Choice { instead: Some(directory), warnings }) => {
             // Only a node with a single directory gets another one, so its metadata must follow.
@@ -89,11 +90,11 @@ pub(crate) fn load_as_given(
     file: Option<&Path>,
     variables: &[(String, String)],
     overrides: &[Override],
-) -> Result<Loaded, String> {
+) -> Result<Loaded, Error> {
     let (mut settings, mut open_secrets) = (Vec::new(), Vec::new());
     if let Some(path) = file {
         let bytes = read_small_file(path)?;
-        let found = read_properties(&bytes).map_err(|e| format!("{}: {e}", path.display()))?;
+        let found = read_properties(&bytes).map_err(|e| failure!("{}: {e}", path.display()))?;
         open_secrets.extend(secrets_in(&found).and_then(|secrets| warn_if_open(path, &secrets)));
         settings.extend(found.into_iter().map(|p| Setting {
             key: p.key,
@@ -181,8 +182,8 @@ pub(crate) fn environment() -> Vec<(String, String)> {
     std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect()
 }
 
-pub(crate) fn read_small_file(path: &Path) -> Result<Vec<u8>, String> {
-    let fail = |what: &str| format!("{}: {what}", path.display());
+pub(crate) fn read_small_file(path: &Path) -> Result<Vec<u8>, Error> {
+    let fail = |what: &str| failure!("{}: {what}", path.display());
     let mut bytes = Vec::new();
     let file = File::open(path).map_err(|e| fail(&e.to_string()))?;
     file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|e| fail(&e.to_string()))?;
@@ -200,7 +201,7 @@ impl VariableSource for ThisProcess {
         std::env::var(name).ok()
     }
 
-    fn file(&self, path: &Path) -> Result<Option<Vec<u8>>, String> {
+    fn file(&self, path: &Path) -> Result<Option<Vec<u8>>, Error> {
         if path.is_file() { read_small_file(path).map(Some) } else { Ok(None) }
     }
 }
@@ -214,7 +215,7 @@ impl VariableSource for FilesRead {
         ThisProcess.environment(name)
     }
 
-    fn file(&self, path: &Path) -> Result<Option<Vec<u8>>, String> {
+    fn file(&self, path: &Path) -> Result<Option<Vec<u8>>, Error> {
         self.0.borrow_mut().insert(path.to_owned());
         ThisProcess.file(path)
     }
@@ -252,7 +253,7 @@ mod tests {
         std::fs::remove_file(&more).expect("removed");
         let errors = load(Some(&file), &[], &[]).expect("readable").config.expect_err("the variable has no value");
         assert!(errors[0].to_string().contains("there is no file"), "{errors:?}");
-        assert!(load(Some(&more), &[], &[]).is_err_and(|e| e.contains("more.properties")));
+        assert!(load(Some(&more), &[], &[]).is_err_and(|e| e.message().contains("more.properties")));
         assert!(load(Some(dir.path()), &[], &[]).is_err(), "a directory");
     }
 

@@ -2,6 +2,7 @@
 
 use super::load::{Loaded, environment, load, load_as_given};
 use coreline_config::{Override, parse_override};
+use coreline_formats::Error;
 use std::path::{Path, PathBuf};
 
 /// Where the settings of a node come from. Without a file, only overrides and defaults apply.
@@ -23,22 +24,22 @@ impl NodeSettings {
         self.config.as_deref()
     }
 
-    pub(crate) fn load(&self) -> Result<Loaded, String> {
+    pub(crate) fn load(&self) -> Result<Loaded, Error> {
         self.load_with(&[])
     }
 
     /// Loads the settings with a file that was not given with `--config`.
-    pub(crate) fn load_file(&self, file: &Path) -> Result<Loaded, String> {
+    pub(crate) fn load_file(&self, file: &Path) -> Result<Loaded, Error> {
         load(Some(file), &self.variables(), &self.overrides)
     }
 
     /// Loads the settings with further overrides, which take precedence over all others.
-    pub(crate) fn load_with(&self, more: &[Override]) -> Result<Loaded, String> {
+    pub(crate) fn load_with(&self, more: &[Override]) -> Result<Loaded, Error> {
         load(self.config.as_deref(), &self.variables(), &[&self.overrides[..], more].concat())
     }
 
     /// Loads the settings with the data directory that they name, whatever the volumes are.
-    pub(crate) fn load_as_given(&self) -> Result<Loaded, String> {
+    pub(crate) fn load_as_given(&self) -> Result<Loaded, Error> {
         load_as_given(self.config.as_deref(), &self.variables(), &self.overrides)
     }
 

@@ -9,6 +9,7 @@ use coreline_cluster::controller::required_levels::RELEASE;
 use coreline_cluster::protections::{check_retention_of, check_without_store};
 use coreline_config::BrokerConfig;
 use coreline_config::shared_defaults;
+use coreline_formats::Error;
 use coreline_node::security::tls::check_node_certificates;
 
 /// See the [module](self).
@@ -73,8 +74,8 @@ impl Preview {
         }
     }
 
-    fn passed<T>(&mut self, checked: Result<T, String>) -> Option<T> {
-        checked.map_err(|why| self.refusals.push(why)).ok()
+    fn passed<T>(&mut self, checked: Result<T, Error>) -> Option<T> {
+        checked.map_err(|why| self.refusals.push(why.into_message())).ok()
     }
 }
 

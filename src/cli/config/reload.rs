@@ -5,6 +5,7 @@ use crate::start::StartArgs;
 use crate::table::joined;
 use coreline_cluster::protections::{RETENTION_FILE, check_retention, retention_note};
 use coreline_config::{BrokerConfig, Reloaded};
+use coreline_formats::Error;
 use coreline_shards::signals;
 use rustix::process::{Signal, getpid, kill_process};
 use std::collections::BTreeMap;
@@ -38,7 +39,7 @@ fn reload(args: &StartArgs, config: &BrokerConfig) {
     };
     let loaded = args.load().and_then(|loaded| {
         loaded.mistyped.iter().for_each(|mistyped| tracing::warn!("{mistyped}"));
-        loaded.config.map_err(|errors| joined(errors, "; "))
+        loaded.config.map_err(|errors| joined(errors, "; ").into())
     });
     let later = match loaded.and_then(|later| guard_protected_topics(config, &later).map(|()| later)) {
         Ok(later) => later,
@@ -60,7 +61,7 @@ fn reload(args: &StartArgs, config: &BrokerConfig) {
 }
 
 /// Refuses defaults with which a protected topic would lose records sooner, and notes any others for the next startup.
-fn guard_protected_topics(config: &BrokerConfig, later: &BrokerConfig) -> Result<(), String> {
+fn guard_protected_topics(config: &BrokerConfig, later: &BrokerConfig) -> Result<(), Error> {
     later.inherit(config.inherit(BTreeMap::new()));
     let (before, after) = (retention_note(config), retention_note(later));
     if before == after || !config.quorum.is_broker {

@@ -7,6 +7,7 @@ use super::load::is_formatted;
 use crate::log::data_dir::{names, properties_of_any};
 use crate::tune::kernel_text::{Mount, mount_of, mounts};
 use coreline_config::BrokerConfig;
+use coreline_formats::{Error, failure};
 use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 
@@ -71,7 +72,7 @@ impl Volumes {
     ///
     /// # Errors
     /// The node would start empty beside data, and only the operator knows what is meant.
-    pub(super) fn choose(&self, config: &BrokerConfig) -> Result<Choice, String> {
+    pub(super) fn choose(&self, config: &BrokerConfig) -> Result<Choice, Error> {
         let search = self.search(config);
         let mut choice = search.decide(config)?;
         if let ([only], true) = (&search.configured[..], self.is_in_root && config.data_dir.is_relative()) {
@@ -150,7 +151,7 @@ impl Volumes {
 }
 
 impl Search {
-    fn decide(&self, config: &BrokerConfig) -> Result<Choice, String> {
+    fn decide(&self, config: &BrokerConfig) -> Result<Choice, Error> {
         let Self { configured, is_new, found, may_adopt, unused_volume } = self;
         let (own, others) = (listed(configured), listed(found));
         let mut choice = Choice::default();
@@ -163,7 +164,7 @@ impl Search {
             ([_], []) => choice.instead = unused_volume.clone(),
             (_, []) => {
                 if let Some(volume) = unused_volume {
-                    return Err(format!(
+                    return Err(failure!(
                         "the records in {} would be on no volume, although one is mounted at {}: set log.dirs \
                          (KAFKA_LOG_DIRS) and metadata.log.dir to directories on it",
                         listed(config.log_dirs()),
@@ -173,7 +174,7 @@ impl Search {
             }
             ([_], [only]) if *may_adopt => choice.instead = Some(only.clone()),
             _ => {
-                return Err(format!(
+                return Err(failure!(
                     "the node would start empty in {own}, although there is data in {others}. To use that data, set \
                      log.dirs (KAFKA_LOG_DIRS) to its directory. To start empty, set {VOLUMES} to an empty value, or add --override log.dirs={}",
                     config.log_dirs().iter().map(|one| one.to_string_lossy()).collect::<Vec<_>>().join(",")

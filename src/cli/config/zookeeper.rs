@@ -5,6 +5,7 @@
 
 use crate::config::load::is_formatted;
 use coreline_config::BrokerConfig;
+use coreline_formats::{Error, failure};
 
 /// A value above 1 in any of these shows that there are other brokers.
 const COUNTS: [&str; 5] = [
@@ -22,13 +23,13 @@ const ADVICE: &str = "For a single broker, remove zookeeper.connect (KAFKA_ZOOKE
 ///
 /// # Errors
 /// The node is new, and its settings were written for several brokers. One that has records must go on serving them.
-pub(crate) fn check(config: &BrokerConfig) -> Result<Option<String>, String> {
+pub(crate) fn check(config: &BrokerConfig) -> Result<Option<String>, Error> {
     let names_zookeeper = config.unused.iter().any(|unused| unused.key == "zookeeper.connect");
     if !names_zookeeper || config.explicit("process.roles").is_some() || !config.quorum.is_alone() {
         return Ok(None);
     }
     if let Some(sign) = sign_of_other_brokers(config).filter(|_| !is_formatted(&config.data_dir)) {
-        return Err(format!(
+        return Err(failure!(
             "these settings are for several brokers ({sign}), but Coreline does not use ZooKeeper, so each one would form a \
              cluster of its own. {ADVICE}"
         ));
@@ -72,7 +73,7 @@ mod tests {
         ] {
             match (check_with(settings), sign) {
                 (Ok(_), None) => {}
-                (Err(message), Some(sign)) if message.contains(sign) => {}
+                (Err(why), Some(sign)) if why.message().contains(sign) => {}
                 (result, _) => panic!("{settings}: expected {sign:?}, got {result:?}"),
             }
         }

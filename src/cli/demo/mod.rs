@@ -4,6 +4,7 @@ mod shop;
 mod transaction;
 
 use crate::dev::end_of_log;
+use coreline_formats::{Error, failure};
 use coreline_shards::signals;
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, Write};
@@ -44,7 +45,7 @@ enum Event {
     /// The broker has ended by itself.
     Ended,
     /// Something in the shop does not work.
-    Trouble(String),
+    Trouble(Error),
     /// The user has pressed Ctrl-C.
     Stop,
 }
@@ -53,17 +54,17 @@ enum Event {
 ///
 /// # Errors
 /// Returns a message for the user if the broker or the shop does not work.
-pub(crate) fn run(args: &DemoArgs) -> Result<String, String> {
+pub(crate) fn run(args: &DemoArgs) -> Result<String, Error> {
     let (events, received) = channel();
     let stop = events.clone();
     let stopping = signals::on_terminate(move || {
         let _ = stop.send(Event::Stop);
     });
-    stopping.map_err(|cause| format!("failed to install signal handlers: {cause}"))?;
+    stopping.map_err(|cause| failure!("failed to install signal handlers: {cause}"))?;
     let home = std::env::temp_dir().join(format!("coreline-demo-{}", std::process::id()));
     // The URL of the object store needs an absolute path.
     let home = std::path::absolute(&home).unwrap_or(home);
-    let failed = |cause: std::io::Error| format!("{}: {cause}", home.display());
+    let failed = |cause: std::io::Error| failure!("{}: {cause}", home.display());
     std::fs::DirBuilder::new().mode(0o700).create(&home).map_err(failed)?;
     // When this returns, the broker has ended.
     let done = run_in(&home, &events, &received);
@@ -74,7 +75,7 @@ pub(crate) fn run(args: &DemoArgs) -> Result<String, String> {
     done.and(removed).map(|()| "\n".to_owned())
 }
 
-fn run_in(home: &Path, events: &Sender<Event>, received: &Receiver<Event>) -> Result<(), String> {
+fn run_in(home: &Path, events: &Sender<Event>, received: &Receiver<Event>) -> Result<(), Error> {
     let broker = Broker::start(home, events)?;
     let ready = match received.recv() {
         Ok(Event::Ready(line)) => line,
@@ -83,7 +84,7 @@ fn run_in(home: &Path, events: &Sender<Event>, received: &Receiver<Event>) -> Re
     };
     let after = |name: &str| ready.split_once(name).and_then(|(_, rest)| rest.split(' ').next());
     let (Some(address), Some(console)) = (after(" ready on "), after(" http=")) else {
-        return Err(format!("unexpected output from the broker: {ready}"));
+        return Err(failure!("unexpected output from the broker: {ready}"));
     };
     let (broker_address, told) = (address.to_owned(), events.clone());
     // On a thread of its own, because the shop would try for a minute to reach a broker that Ctrl-C has ended.
@@ -138,8 +139,8 @@ struct Broker {
 }
 
 impl Broker {
-    fn start(home: &Path, events: &Sender<Event>) -> Result<Self, String> {
-        let failed = |cause: std::io::Error| format!("cannot start a broker: {cause}");
+    fn start(home: &Path, events: &Sender<Event>) -> Result<Self, Error> {
+        let failed = |cause: std::io::Error| failure!("cannot start a broker: {cause}");
         let (program, log) = (std::env::current_exe().map_err(failed)?, home.join("log"));
         std::fs::create_dir(home.join(OBJECT_STORE)).map_err(failed)?;
         let mut command = Command::new(program);
@@ -160,8 +161,8 @@ impl Broker {
         Ok(Self { process, log })
     }
 
-    fn why_it_failed(&self) -> String {
-        format!("the broker has exited:\n{}", end_of_log(&self.log))
+    fn why_it_failed(&self) -> Error {
+        failure!("the broker has exited:\n{}", end_of_log(&self.log))
     }
 }
 

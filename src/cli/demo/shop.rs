@@ -14,12 +14,13 @@ use coreline_client::leaders::{Leaders, Topics};
 use coreline_client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader};
 use coreline_client::settings::Kind;
 use coreline_client::topic_changes::Mode;
-use coreline_client::{Admin, error_reason, now_ms};
+use coreline_client::{Admin, now_ms, refused_with_reason};
 use coreline_connection::{
     Client, Compression, ConnectOptions, NewRecord, OffsetSpec, ProduceOptions, partition_of_key,
 };
 use coreline_formats::ids::mix;
 use coreline_formats::protocol::share::AcknowledgeType;
+use coreline_formats::{Error, failure};
 use coreline_registry::SchemaType;
 use coreline_registry::formats::Parsed;
 use serde_json::{Value, json};
@@ -70,7 +71,7 @@ fn options(client_id: &str) -> ConnectOptions {
 }
 
 /// Opens the shop at a broker that nobody else uses. `events` gets what goes wrong later.
-pub(super) fn open(address: &str, events: &Sender<Event>) -> Result<(), String> {
+pub(super) fn open(address: &str, events: &Sender<Event>) -> Result<(), Error> {
     let mut client = Client::connect(address, options("shop"))?;
     let shape = (PARTITIONS as i32, -1);
     // Orders stay on the disk for seconds only, so the group that falls behind reads them from the object store.
@@ -98,16 +99,16 @@ pub(super) fn open(address: &str, events: &Sender<Event>) -> Result<(), String> 
     if let Some(refusal) =
         Admin::new(&mut client).change_settings(Kind::Group, BOOKKEEPING, queue.into_iter(), Mode::Apply)?
     {
-        return Err(format!("{BOOKKEEPING}: {}", error_reason(refusal.error_code, refusal.error_message.as_deref())));
+        return Err(refused_with_reason(refusal.error_code, refusal.error_message.as_deref()).about(BOOKKEEPING));
     }
     let registry = Registry::open(address, options("shop"))?;
     let register = |topic: &str, kind: &str, text: &str| {
         let found = registry.register(&format!("{topic}-value"), &json!({ "schemaType": kind, "schema": text }))?;
         let id = found["id"].as_i64().and_then(|id| i32::try_from(id).ok());
-        id.ok_or_else(|| format!("the schema registry returned no id for the schema of {topic}"))
+        id.ok_or_else(|| failure!("the schema registry returned no id for the schema of {topic}"))
     };
     let ids = (register(ORDERS, "AVRO", ORDER)?, register(PAYMENTS, "JSON", PAYMENT)?);
-    let spawn = |work: fn(&str, (i32, i32)) -> Result<(), String>| {
+    let spawn = |work: fn(&str, (i32, i32)) -> Result<(), Error>| {
         let (address, events) = (address.to_owned(), events.clone());
         std::thread::spawn(move || {
             if let Err(why) = work(&address, ids) {
@@ -164,17 +165,17 @@ fn send(
     key: &str,
     value: Bytes,
     headers: Vec<(String, Option<Bytes>)>,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let partition = partition_of_key(key.as_bytes(), PARTITIONS);
     let key = Some(Bytes::copy_from_slice(key.as_bytes()));
     let record = NewRecord { key, value: Some(value), headers, timestamp_ms: now_ms() };
     let options = ProduceOptions { compression: Compression::None, acks: -1, sequence: None };
     let sent = client.produce(topic, partition, &[record], options)?;
-    sent.map(drop).map_err(|refusal| format!("{topic}: {}", error_reason(refusal.code, Some(&refusal.message))))
+    sent.map(drop).map_err(|refusal| refused_with_reason(refusal.code, Some(&refusal.message)).about(topic))
 }
 
 /// Customers order, and most of them pay.
-fn sell(address: &str, (order_schema, payment_schema): (i32, i32)) -> Result<(), String> {
+fn sell(address: &str, (order_schema, payment_schema): (i32, i32)) -> Result<(), Error> {
     let mut client = Client::connect(address, options("checkout"))?;
     let schema = Parsed::parse(SchemaType::Avro, ORDER, &[]).map_err(|error| error.to_string())?;
     for number in 1_u64.. {
@@ -203,7 +204,7 @@ fn sell(address: &str, (order_schema, payment_schema): (i32, i32)) -> Result<(),
 }
 
 /// Reads orders as a member of a group, with a pause after each portion.
-fn follow(address: &str, group: &str, pause: Duration) -> Result<(), String> {
+fn follow(address: &str, group: &str, pause: Duration) -> Result<(), Error> {
     let member = GroupMember::new(Groups::connect(address, options(group))?, group, SESSION_TIMEOUT_MS);
     let read = ReadOptions {
         isolation_level: IsolationLevel::ReadCommitted,
@@ -223,7 +224,7 @@ fn follow(address: &str, group: &str, pause: Duration) -> Result<(), String> {
 }
 
 /// Books payments as a worker of a share group. It cannot read scanned cheques, and rejects them.
-fn book_payments(address: &str) -> Result<(), String> {
+fn book_payments(address: &str) -> Result<(), Error> {
     let (groups, leaders) =
         (Groups::connect(address, options(BOOKKEEPING))?, Leaders::connect(address, options(BOOKKEEPING))?);
     let mut reader = ShareReader::new(groups, leaders, (BOOKKEEPING, PAYMENTS), OffsetSpec::Earliest)?;
@@ -243,7 +244,7 @@ fn book_payments(address: &str) -> Result<(), String> {
 }
 
 /// Sends parcels in transactions, and begins refunds that nobody ends.
-fn send_parcels(address: &str) -> Result<(), String> {
+fn send_parcels(address: &str) -> Result<(), Error> {
     for number in 1_u64.. {
         let (parcel, options) = (format!("parcel-{number}"), options("warehouse"));
         if number % REFUND_EVERY == 1 {

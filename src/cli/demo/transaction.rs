@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use coreline_client::transactions::Transactions;
-use coreline_client::{error_reason, now_ms, str_bytes};
+use coreline_client::{now_ms, refused_with_reason, str_bytes};
 use coreline_connection::{Client, Compression, ConnectOptions, NewRecord, ProduceOptions, ProducerSequence};
+use coreline_formats::Error;
 use kafka_protocol::messages::{EndTxnRequest, TransactionalId};
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ pub(super) struct Transaction {
 impl Transaction {
     /// Begins a transaction, which the broker aborts if it takes longer than `longest`. An open one of the same id is
     /// aborted.
-    pub(super) fn begin(address: &str, options: &ConnectOptions, id: &str, longest: Duration) -> Result<Self, String> {
+    pub(super) fn begin(address: &str, options: &ConnectOptions, id: &str, longest: Duration) -> Result<Self, Error> {
         let producer = Transactions::connect(address, options)?.init_producer(id, longest)?;
         let mut client = Client::connect(address, options)?;
         client.join_transaction(id);
@@ -25,7 +26,7 @@ impl Transaction {
     }
 
     /// Sends a record to the first partition of a topic: one for each topic.
-    pub(super) fn send(&mut self, topic: &str, key: &str, value: &str) -> Result<(), String> {
+    pub(super) fn send(&mut self, topic: &str, key: &str, value: &str) -> Result<(), Error> {
         let bytes = |text: &str| Some(Bytes::copy_from_slice(text.as_bytes()));
         let record = NewRecord { key: bytes(key), value: bytes(value), headers: Vec::new(), timestamp_ms: now_ms() };
         let sequence = Some(ProducerSequence::start(self.producer));
@@ -35,7 +36,7 @@ impl Transaction {
     }
 
     /// Commits or aborts the transaction.
-    pub(super) fn end(mut self, commits: bool) -> Result<(), String> {
+    pub(super) fn end(mut self, commits: bool) -> Result<(), Error> {
         let (producer_id, producer_epoch) = self.producer;
         let request = EndTxnRequest::default()
             .with_transactional_id(self.id.clone())
@@ -46,6 +47,6 @@ impl Transaction {
     }
 }
 
-fn check(what: &str, code: i16) -> Result<(), String> {
-    if code == 0 { Ok(()) } else { Err(format!("{what}: {}", error_reason(code, None))) }
+fn check(what: &str, code: i16) -> Result<(), Error> {
+    if code == 0 { Ok(()) } else { Err(refused_with_reason(code, None).about(what)) }
 }

@@ -10,6 +10,7 @@ use crate::table::joined;
 use coreline_cluster::controller::meta_properties::new_id;
 use coreline_config::Override;
 use coreline_connection::Client;
+use coreline_formats::{Error, failure};
 use rustix::process::Signal;
 use std::io;
 use std::path::Path;
@@ -30,9 +31,9 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Checks the settings, and formats the data directories of a new cluster in `home`.
-    pub(super) fn format(home: &Path, count: u8, overrides: &[Override]) -> Result<Self, String> {
+    pub(super) fn format(home: &Path, count: u8, overrides: &[Override]) -> Result<Self, Error> {
         let nodes = (1..=count).map(|id| Node::new(id, home)).collect::<io::Result<Vec<Node>>>();
-        let mut nodes = nodes.map_err(|cause| format!("cannot prepare the nodes in {}: {cause}", home.display()))?;
+        let mut nodes = nodes.map_err(|cause| failure!("cannot prepare the nodes in {}: {cause}", home.display()))?;
         let cluster_id = new_id(random_bytes);
         for index in 0..nodes.len() {
             let settings = settings::of_node(&nodes[index], &nodes, overrides)?;
@@ -58,16 +59,16 @@ impl Cluster {
         self.nodes.iter_mut().find_map(Node::take_unexpected_exit)
     }
 
-    pub(super) fn start_all(&mut self, lifetime: &Lifetime) -> Result<(), String> {
+    pub(super) fn start_all(&mut self, lifetime: &Lifetime) -> Result<(), Error> {
         let nodes = self.nodes.iter().map(|node| node.id).collect();
         self.obey(&Command { action: Action::Start, nodes }, lifetime)
     }
 
     /// Carries out a command. If it brings nodes back, this waits until they serve and have caught up.
-    pub(super) fn obey(&mut self, command: &Command, lifetime: &Lifetime) -> Result<(), String> {
+    pub(super) fn obey(&mut self, command: &Command, lifetime: &Lifetime) -> Result<(), Error> {
         let mut each = |act: fn(&mut Node) -> io::Result<()>| {
             let mut chosen = self.nodes.iter_mut().filter(|node| command.nodes.contains(&node.id));
-            chosen.try_for_each(|node| act(node).map_err(|cause| format!("node {}: {cause}", node.id)))
+            chosen.try_for_each(|node| act(node).map_err(|cause| failure!("node {}: {cause}", node.id)))
         };
         match command.action {
             Action::Stop => return each(|node| node.end(Signal::TERM)),
@@ -81,7 +82,7 @@ impl Cluster {
     }
 
     /// Waits until all running nodes serve and are in sync. Without a majority they cannot, and this returns at once.
-    fn settle(&mut self, lifetime: &Lifetime) -> Result<(), String> {
+    fn settle(&mut self, lifetime: &Lifetime) -> Result<(), Error> {
         let running: Vec<i32> = self.running().map(|node| i32::from(node.id)).collect();
         if running.len() <= self.nodes.len() / 2 {
             return Ok(());
@@ -89,13 +90,13 @@ impl Cluster {
         let begun = Instant::now();
         loop {
             if let Some(exit) = self.take_unexpected_exit() {
-                return Err(exit);
+                return Err(exit.into());
             }
             let unsettled = self.running().find_map(|node| check(node, &running).err().map(|why| (node, why)));
             let Some((node, why)) = unsettled else { return Ok(()) };
             if lifetime.is_over() || begun.elapsed() > PATIENCE {
                 let (seconds, log) = (begun.elapsed().as_secs(), end_of_log(&node.log()));
-                return Err(format!(
+                return Err(failure!(
                     "node {} is not ready after {seconds} s: {why}. Its log ends with:\n{log}",
                     node.id
                 ));
@@ -110,10 +111,10 @@ impl Cluster {
 }
 
 /// Checks that a node tells its clients of all `running` nodes, and that their replicas are in sync.
-fn check(node: &Node, running: &[i32]) -> Result<(), String> {
+fn check(node: &Node, running: &[i32]) -> Result<(), Error> {
     let seen = Client::connect(&node.clients.address.to_string(), TIMEOUT)?.metadata(None)?;
     if let Some(missing) = running.iter().find(|id| seen.address_of(**id).is_none()) {
-        return Err(format!("it does not list broker {missing}"));
+        return Err(failure!("it does not list broker {missing}"));
     }
     for (name, topic) in &seen.topics {
         for (index, leader) in topic.leaders.iter().enumerate() {
@@ -125,7 +126,7 @@ fn check(node: &Node, running: &[i32]) -> Result<(), String> {
                 *leader < 0 && replicas.iter().any(|id| !running.contains(id))
             };
             if !is_settled {
-                return Err(format!("{name}-{index} has the leader {leader} and the ISR {in_sync:?} of {replicas:?}"));
+                return Err(failure!("{name}-{index} has the leader {leader} and the ISR {in_sync:?} of {replicas:?}"));
             }
         }
     }

@@ -1,5 +1,7 @@
 //! The commands that `coreline dev --control` reads, such as `kill 2` or `start 1 2 3`.
 
+use coreline_formats::{Error, failure};
+
 /// What to do with a node. A node that is in the resulting state already stays as it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
@@ -35,19 +37,19 @@ pub(super) struct Command {
 }
 
 /// Parses a line for a cluster whose nodes have the ids 1 to `count`.
-pub(super) fn parse(line: &str, count: u8) -> Result<Command, String> {
+pub(super) fn parse(line: &str, count: u8) -> Result<Command, Error> {
     let mut words = line.split_whitespace();
     let name = words.next().unwrap_or_default();
     let Some((_, action)) = ACTIONS.into_iter().find(|(known, _)| *known == name) else {
-        return Err(format!("expected one of {}, got '{name}'", ACTIONS.map(|(known, _)| known).join(", ")));
+        return Err(failure!("expected one of {}, got '{name}'", ACTIONS.map(|(known, _)| known).join(", ")));
     };
     let id = |word: &str| {
         let found = word.parse::<u8>().ok().filter(|id| (1..=count).contains(id));
-        found.ok_or_else(|| format!("expected a node id from 1 to {count}, got '{word}'"))
+        found.ok_or_else(|| failure!("expected a node id from 1 to {count}, got '{word}'"))
     };
-    let nodes = words.map(id).collect::<Result<Vec<u8>, String>>()?;
+    let nodes = words.map(id).collect::<Result<Vec<u8>, Error>>()?;
     if nodes.is_empty() {
-        return Err(format!("expected a node id, as in '{name} 1'"));
+        return Err(failure!("expected a node id, as in '{name} 1'"));
     }
     Ok(Command { action, nodes })
 }

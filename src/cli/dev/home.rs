@@ -4,6 +4,7 @@
 //! directory by its lock, which the kernel releases when the owner ends.
 
 use crate::log::data_dir::random_bytes;
+use coreline_formats::{Error, failure};
 use rustix::process::geteuid;
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -23,18 +24,18 @@ pub(super) struct Home {
 
 impl Home {
     /// Creates a directory in `TMPDIR`, and removes the abandoned ones there.
-    pub(super) fn create() -> Result<Self, String> {
+    pub(super) fn create() -> Result<Self, Error> {
         let parent = std::env::temp_dir();
         // `log.dirs` is a list, so the nodes would write to other directories.
         if std::path::absolute(&parent).is_ok_and(|path| path.to_string_lossy().contains(',')) {
-            return Err(format!(
+            return Err(failure!(
                 "expected a directory without a comma, got {}; set TMPDIR to another one",
                 parent.display()
             ));
         }
         remove_abandoned(&parent);
         Self::create_in(&parent).map_err(|cause| {
-            format!("cannot create a directory in {}: {cause}; set TMPDIR to a writable directory", parent.display())
+            failure!("cannot create a directory in {}: {cause}; set TMPDIR to a writable directory", parent.display())
         })
     }
 

@@ -28,6 +28,7 @@ use crate::terminal;
 use cluster::Cluster;
 use coreline_client::in_words::printable;
 use coreline_config::{Override, parse_override};
+use coreline_formats::{Error, failure};
 use coreline_shards::signals;
 use home::Home;
 use rustix::process::{Pid, getppid};
@@ -76,13 +77,13 @@ struct Lifetime {
 }
 
 impl Lifetime {
-    fn begin() -> Result<Self, String> {
+    fn begin() -> Result<Self, Error> {
         let is_signalled = Arc::new(AtomicBool::new(false));
         let (terminated, hung_up) = (Arc::clone(&is_signalled), Arc::clone(&is_signalled));
         let parent = getppid();
         signals::on_terminate(move || terminated.store(true, Ordering::Relaxed))
             .and_then(|()| signals::on_hang_up(move || hung_up.store(true, Ordering::Relaxed)))
-            .map_err(|cause| format!("failed to install signal handlers: {cause}"))?;
+            .map_err(|cause| failure!("failed to install signal handlers: {cause}"))?;
         Ok(Self { parent, is_signalled })
     }
 
@@ -101,7 +102,7 @@ pub(crate) fn run(args: &DevArgs) -> ExitCode {
     }
 }
 
-fn supervise(args: &DevArgs) -> Result<(), String> {
+fn supervise(args: &DevArgs) -> Result<(), Error> {
     let lifetime = Lifetime::begin()?;
     // Declared before the cluster, so that it is removed after the nodes have ended.
     let home = Home::create()?;
@@ -111,7 +112,7 @@ fn supervise(args: &DevArgs) -> Result<(), String> {
     if lifetime.is_over() { Ok(()) } else { served }
 }
 
-fn serve(args: &DevArgs, cluster: &mut Cluster, lifetime: &Lifetime) -> Result<(), String> {
+fn serve(args: &DevArgs, cluster: &mut Cluster, lifetime: &Lifetime) -> Result<(), Error> {
     cluster.start_all(lifetime)?;
     terminal::print(&if args.json { format!("{}\n", addresses(cluster)) } else { guide(cluster) })?;
     // This thread keeps a sender, so that the channel also times the loop without --control.
@@ -124,14 +125,15 @@ fn serve(args: &DevArgs, cluster: &mut Cluster, lifetime: &Lifetime) -> Result<(
         let received = lines.recv_timeout(CHECK_EVERY);
         while let Some(exit) = cluster.take_unexpected_exit() {
             if !args.control && cluster.is_down() {
-                return Err(exit);
+                return Err(exit.into());
             }
             crate::print_error(&exit);
         }
         match received {
             Ok(Some(line)) => {
                 let done = control::parse(&line, args.nodes).and_then(|command| cluster.obey(&command, lifetime));
-                let response = done.map_or_else(|why| format!("error: {}", printable(&why)), |()| "ok".to_owned());
+                let response =
+                    done.map_or_else(|why| format!("error: {}", printable(why.message())), |()| "ok".to_owned());
                 terminal::print(&format!("{response}\n"))?;
             }
             Ok(None) => break,

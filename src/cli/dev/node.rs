@@ -2,6 +2,7 @@
 
 use crate::start::{self, StartArgs};
 use coreline_config::Override;
+use coreline_formats::failure;
 use rustix::io::retry_on_intr;
 use rustix::process::{
     Pid, Signal, WaitId, WaitIdOptions, getppid, kill_process, set_parent_process_death_signal, waitid,
@@ -143,11 +144,11 @@ impl Drop for Node {
 /// Runs a node in this process, which the kernel kills when `parent` ends, even if `parent` is killed or the node is paused.
 pub(super) fn run_as_child_of(parent: i32, settings: &[Override]) -> ExitCode {
     if let Err(cause) = set_parent_process_death_signal(Some(Signal::KILL)) {
-        return crate::finish(Err(format!("failed to tie the node to its parent process: {cause}")));
+        return crate::finish(Err(failure!("failed to tie the node to its parent process: {cause}")));
     }
     // The parent may have ended before that.
     if Pid::as_raw(getppid()) != parent {
-        return crate::finish(Err(format!("process {parent} is not the parent of this node")));
+        return crate::finish(Err(failure!("process {parent} is not the parent of this node")));
     }
     start::run(&StartArgs { overrides: settings.to_vec(), ..StartArgs::default() })
 }

@@ -4,6 +4,7 @@
 use super::node::Node;
 use crate::table::joined;
 use coreline_config::Override;
+use coreline_formats::{Error, failure};
 use coreline_shards::CoreSelection;
 
 const OF_ALL: [(&str, &str); 16] = [
@@ -43,11 +44,11 @@ const ALSO_FIXED: [&str; 6] = [
 ///
 /// # Errors
 /// One of the user's `overrides` would change the addresses, the roles or the directory of the node.
-pub(super) fn of_node(node: &Node, nodes: &[Node], overrides: &[Override]) -> Result<Vec<Override>, String> {
+pub(super) fn of_node(node: &Node, nodes: &[Node], overrides: &[Override]) -> Result<Vec<Override>, Error> {
     let identity = identity(node, nodes);
     let is_fixed = |key: &str| ALSO_FIXED.contains(&key) || identity.iter().any(|(fixed, _)| *fixed == key);
     if let Some((key, _)) = overrides.iter().find(|(key, _)| is_fixed(key)) {
-        return Err(format!(
+        return Err(failure!(
             "--override {key}: `coreline dev` chooses the addresses, roles and directories of its nodes; use `coreline \
              start` to set them"
         ));
@@ -72,7 +73,7 @@ fn identity(node: &Node, nodes: &[Node]) -> [(&'static str, String); 7] {
 }
 
 /// Selects one core. A shard is pinned to its core, so the nodes of tests that run in parallel should not all take the first.
-fn core_of(id: u8) -> Result<String, String> {
-    let cores = CoreSelection::All.resolve().map_err(|error| format!("coreline.cores: {error}"))?;
+fn core_of(id: u8) -> Result<String, Error> {
+    let cores = CoreSelection::All.resolve().map_err(|error| failure!("coreline.cores: {error}"))?;
     Ok(format!("{},", cores[(std::process::id() as usize + usize::from(id)) % cores.len()]))
 }

@@ -12,9 +12,10 @@ use coreline_client::broker_disks::{Disks, Move, Replica};
 use coreline_client::each_node::NodeClient;
 use coreline_client::in_words::{bytes, counted, printable};
 use coreline_client::topic_changes::Mode;
-use coreline_client::{Outage, Trouble, grouped};
+use coreline_client::{Outage, grouped};
 use coreline_connection::{Client, ConnectOptions};
 use coreline_formats::protocol::describe_health::{DescribeHealthRequest, STUCK};
+use coreline_formats::{Error, failure};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
@@ -65,7 +66,7 @@ pub(super) fn run(
     args: &DrainArgs,
     (node, options): (&NodeClient, &ConnectOptions),
     as_json: bool,
-) -> Result<String, String> {
+) -> Result<String, Error> {
     let mut client = Client::connect(&node.address, options)?;
     let disks = Disks::read(node.id, &mut client)?;
     let drained = disks.find(&args.directory)?;
@@ -87,15 +88,17 @@ pub(super) fn run(
     if args.dry_run.is_on {
         return Ok(report(Status::DryRun, format!("draining {what} would move {work}"), true).print(as_json));
     }
-    disks.request(&mut client, &new).map_err(|why| format!("{why}. {}", stays_cordoned(&disks, drained)))?;
+    disks
+        .request(&mut client, &new)
+        .map_err(|why| why.reworded(|why| format!("{why}. {}", stays_cordoned(&disks, drained))))?;
     if args.no_wait {
         let summary = format!("draining {what}: {work}. Repeat the command without --no-wait to follow it");
         return Ok(report(Status::Started, summary, false).print(as_json));
     }
     note(printable(&format!("draining {what}: {work}")));
     let (now, at) = Follower::new(node, options, client).follow(args).map_err(|why| match why {
-        Stop::Cancelled => format!("{what} is no longer cordoned: the drain was cancelled"),
-        Stop::Failed(why) => format!("{why}. {}", stays_cordoned(&disks, drained)),
+        Stop::Cancelled => failure!("{what} is no longer cordoned: the drain was cancelled"),
+        Stop::Failed(why) => why.reworded(|why| format!("{why}. {}", stays_cordoned(&disks, drained))),
     })?;
     let summary = format!("{what} is cordoned, and has no replicas");
     Ok(Report { disks: &now, drained: at, ..report(Status::Complete, summary, true) }.print(as_json))
@@ -106,7 +109,7 @@ fn stays_cordoned(disks: &Disks, drained: usize) -> String {
 }
 
 /// Returns what has become of the directory.
-fn cancel(client: &mut Client, disks: &Disks, drained: usize, dry_run: DryRun) -> Result<String, String> {
+fn cancel(client: &mut Client, disks: &Disks, drained: usize, dry_run: DryRun) -> Result<String, Error> {
     if disks.dirs[drained].is_cordoned {
         let rest = disks.cordons(drained, false);
         disks.set_cordons(client, Some(rest.as_str()).filter(|rest| !rest.is_empty()), dry_run.mode())?;
@@ -134,7 +137,7 @@ fn cancel(client: &mut Client, disks: &Disks, drained: usize, dry_run: DryRun) -
 
 enum Stop {
     Cancelled,
-    Failed(String),
+    Failed(Error),
 }
 
 /// The disks once the directory is empty, and its position among them.
@@ -167,12 +170,12 @@ impl<'a> Follower<'a> {
             match self.round(args) {
                 Ok(Some(end)) => return end,
                 Ok(None) => outage.end(),
-                Err(Trouble::Passing(why)) if outage.duration() < OUTAGE_MAX => {
+                Err(why) if why.is_transient() && outage.duration() < OUTAGE_MAX => {
                     // A restart drops the moves, which is not their failure.
                     self.attempts.clear();
-                    outage.note(&why);
+                    outage.note(why.message());
                 }
-                Err(why) => return Err(Stop::Failed(why.to_string())),
+                Err(why) => return Err(Stop::Failed(why)),
             }
             // With many replicas, each round is work for the broker.
             std::thread::sleep(if self.client.is_some() { PAUSE.max(begun.elapsed() * 4) } else { PAUSE });
@@ -180,7 +183,7 @@ impl<'a> Follower<'a> {
     }
 
     /// Returns `None` while the drain goes on.
-    fn round(&mut self, args: &DrainArgs) -> Result<Option<End>, Trouble> {
+    fn round(&mut self, args: &DrainArgs) -> Result<Option<End>, Error> {
         let mut client = self.client.take().map_or_else(|| Client::connect(&self.node.address, self.options), Ok)?;
         let disks = Disks::read(self.node.id, &mut client)?;
         let (drained, missing) = match self.missing_moves(&disks, args) {
@@ -221,7 +224,7 @@ impl<'a> Follower<'a> {
         let is_last = missing.is_empty() && disks.on(drained).all(|replica| replica.next.is_none());
         match failed.first().filter(|_| is_last) {
             None => Ok((drained, missing)),
-            Some(name) => Err(Stop::Failed(format!(
+            Some(name) => Err(Stop::Failed(failure!(
                 "broker {} has failed to move {}, such as {name}; its log says why",
                 disks.broker,
                 counted(failed.len(), "replica")
@@ -230,7 +233,7 @@ impl<'a> Follower<'a> {
     }
 
     /// Prints once what `coreline status` says about moves that do not advance.
-    fn explain_stuck_moves(&mut self, client: &mut Client) -> Result<(), Trouble> {
+    fn explain_stuck_moves(&mut self, client: &mut Client) -> Result<(), Error> {
         let problems = client.call_version(&DescribeHealthRequest, 0)?.problems;
         for row in problems.into_iter().filter(|row| row.cause.strip_prefix(STUCK) == Some("move")) {
             // Only the time differs from one question to the next.

@@ -17,6 +17,7 @@ use super::table::{joined, table};
 use coreline_client::broker_disks::{Directory, Disks};
 use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_client::in_words::bytes;
+use coreline_formats::{Error, failure};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -45,13 +46,13 @@ enum Action {
 }
 
 /// Runs the command. Returns its output.
-pub(crate) fn run(args: &DiskArgs) -> Result<String, String> {
+pub(crate) fn run(args: &DiskArgs) -> Result<String, Error> {
     let access = args.common.access(TIMEOUT)?;
     let mut nodes = brokers(&access, args.broker.as_slice())?;
     match (&args.action, &nodes[..]) {
         (Action::List, _) => list(&mut nodes, args.common.json),
         (Action::Drain(drain), [node]) => drain::run(drain, (node, &access.options), args.common.json),
-        (Action::Drain(_), all) => Err(format!(
+        (Action::Drain(_), all) => Err(failure!(
             "the cluster has the brokers {}: add --broker with the one that has this disk",
             joined(all.iter().map(|node| node.id), ", ")
         )),
@@ -59,10 +60,10 @@ pub(crate) fn run(args: &DiskArgs) -> Result<String, String> {
 }
 
 /// Names the brokers that cannot be asked on standard error, and fails only if none can.
-fn list(nodes: &mut [NodeClient], as_json: bool) -> Result<String, String> {
+fn list(nodes: &mut [NodeClient], as_json: bool) -> Result<String, Error> {
     let found = on_each(nodes, |node| match node.is_fenced {
-        true => Err("it is fenced; see coreline status".to_owned()),
-        false => Disks::read(node.id, node.client()?).map_err(String::from),
+        true => Err("it is fenced; see coreline status".into()),
+        false => Disks::read(node.id, node.client()?),
     });
     let (mut objects, mut rows, mut problems) = (Vec::new(), Vec::new(), Vec::new());
     for (node, disks) in nodes.iter().zip(found) {
@@ -75,7 +76,7 @@ fn list(nodes: &mut [NodeClient], as_json: bool) -> Result<String, String> {
         }
     }
     if problems.len() == nodes.len() {
-        return Err(problems.join("; "));
+        return Err(problems.join("; ").into());
     }
     problems.iter().for_each(|problem| super::print_error(problem));
     let headings = ["Broker", "Directory", "State", "Replicas", "Moving off", "Data", "Free", "Size", "Metadata"];

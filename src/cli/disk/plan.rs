@@ -4,6 +4,7 @@ use coreline_client::broker_disks::{Disks, Move, Replica};
 use coreline_client::in_words::{bytes, counted};
 use coreline_cluster::disks::choice::{Candidate, choose};
 use coreline_formats::protocol::topic_name::id_of_hidden;
+use coreline_formats::{Error, failure};
 use std::cmp::Reverse;
 
 /// Returns the directories that can take replicas. Their `free_bytes` are what a drain may use.
@@ -32,20 +33,20 @@ fn candidates(disks: &Disks, drained: usize) -> Vec<Candidate> {
 ///
 /// # Errors
 /// Says why the directory cannot be drained, and what to do.
-pub(super) fn plan(disks: &Disks, drained: usize) -> Result<Vec<Move<'_>>, String> {
+pub(super) fn plan(disks: &Disks, drained: usize) -> Result<Vec<Move<'_>>, Error> {
     let (broker, path) = (disks.broker, &disks.dirs[drained].path);
     if !disks.is_complete {
-        return Err(format!("broker {broker} does not list all its replicas: upgrade it to this version of Coreline"));
+        return Err(failure!("broker {broker} does not list all its replicas: upgrade it to this version of Coreline"));
     }
     if !disks.dirs[drained].is_online {
-        return Err(format!(
+        return Err(failure!(
             "{path} is offline, so its replicas cannot be copied. Repair and mount its disk and restart broker {broker}, or see \
              disks.md#add-a-disk-or-replace-a-failed-disk in the manual"
         ));
     }
     let mut candidates = candidates(disks, drained);
     if candidates.is_empty() {
-        return Err(format!(
+        return Err(failure!(
             "broker {broker} has no other log directory that is online and not cordoned. Add one with `coreline storage \
              add-disk`, or lift a cordon with `coreline disk drain DIR --cancel`"
         ));
@@ -67,7 +68,7 @@ pub(super) fn plan(disks: &Disks, drained: usize) -> Result<Vec<Move<'_>>, Strin
             candidates.iter().copied().filter(|disk| disk.free_bytes >= replica.bytes).collect();
         let chosen = choose(&fitting).and_then(|chosen| candidates.iter_mut().find(|disk| disk.disk == chosen));
         let Some(disk) = chosen else {
-            return Err(format!(
+            return Err(failure!(
                 "the other disks of broker {broker} have no room for {} ({}): {path} has {} in {} to move, and they can take {} \
                  in all. Add a disk, purge the trash, or reassign partitions to other brokers",
                 replica.name(),
@@ -90,7 +91,7 @@ mod tests {
     use coreline_formats::ids::TopicId;
     use coreline_formats::protocol::topic_name::hidden;
 
-    fn targets(disks: &Disks) -> Result<Vec<(i32, usize)>, String> {
+    fn targets(disks: &Disks) -> Result<Vec<(i32, usize)>, Error> {
         Ok(plan(disks, 0)?.into_iter().map(|(replica, to)| (replica.index, to)).collect())
     }
 
@@ -99,7 +100,10 @@ mod tests {
         assert_eq!(targets(&disks(&[0, 500, 500], &[0; 4])), Ok(vec![(0, 1), (1, 2), (2, 1), (3, 2)]));
         assert_eq!(targets(&disks(&[0, 200, 500], &[100, 450])), Ok(vec![(1, 2), (0, 1)]));
         for sizes in [&[451][..], &[300, 300, 300]] {
-            assert!(targets(&disks(&[0, 500, 500], sizes)).is_err_and(|why| why.contains("have no room")), "{sizes:?}");
+            assert!(
+                targets(&disks(&[0, 500, 500], sizes)).is_err_and(|why| why.message().contains("have no room")),
+                "{sizes:?}"
+            );
         }
     }
 
@@ -108,7 +112,7 @@ mod tests {
         let mut all = disks(&[0, 500], &[150, 100]);
         assert!(targets(&all).is_ok());
         all.replicas[1].topic = hidden("t", TopicId::default());
-        assert!(targets(&all).is_err_and(|why| why.contains("have no room")));
+        assert!(targets(&all).is_err_and(|why| why.message().contains("have no room")));
     }
 
     #[test]
@@ -133,7 +137,7 @@ mod tests {
         for (change, words) in changes {
             let mut all = disks(&[0, 500], &[]);
             change(&mut all);
-            assert!(targets(&all).is_err_and(|why| why.contains(words)), "{words}");
+            assert!(targets(&all).is_err_and(|why| why.message().contains(words)), "{words}");
         }
     }
 }

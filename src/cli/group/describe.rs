@@ -4,6 +4,7 @@ use crate::table::{Column, Layout, fit, fixed, joined};
 use coreline_client::groups::{Description, Groups, Line, Member, lines, rows};
 use coreline_client::in_words::printable;
 use coreline_client::lateness::{Lag, known_age, seconds};
+use coreline_formats::Error;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -28,7 +29,7 @@ pub(crate) fn text(
     what: Section,
     verbose: bool,
     lags: &[Lag],
-) -> Result<(Option<String>, String), String> {
+) -> Result<(Option<String>, String), Error> {
     let group = groups.describe(name)?;
     let notice = match group.state.as_str() {
         "Empty" => Some(format!("\nConsumer group '{}' has no active members.", printable(name))),
@@ -53,7 +54,7 @@ pub(crate) fn text(
 }
 
 /// Returns the description of a group as JSON.
-pub(crate) fn json(groups: &mut Groups, name: &str, what: Section, lags: &[Lag]) -> Result<Vec<Value>, String> {
+pub(crate) fn json(groups: &mut Groups, name: &str, what: Section, lags: &[Lag]) -> Result<Vec<Value>, Error> {
     let group = groups.describe(name)?;
     let assignment = |assignment: &BTreeMap<String, Vec<i32>>| {
         let each =

@@ -10,11 +10,12 @@ mod share;
 use super::CommonArgs;
 use super::table::{Layout, fit, fixed, lines};
 use crate::dry_run::{DryRun, has_groups};
-use coreline_client::error_reason;
 use coreline_client::groups::{Groups, named_partitions};
 use coreline_client::in_words::{not_found, not_hosted, printable};
 use coreline_client::lateness::{self, Lag, retention_warnings};
+use coreline_client::{error_reason, refused_with_reason};
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::{Error, failure};
 use describe::Section;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -99,7 +100,7 @@ enum Action {
 ///
 /// # Errors
 /// Returns a message for the user if an argument is invalid, or if the broker cannot be reached or returns an error.
-pub(crate) fn run(args: &GroupArgs) -> Result<String, String> {
+pub(crate) fn run(args: &GroupArgs) -> Result<String, Error> {
     let mut groups = Groups::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?;
     let done = match &args.action {
         Action::List { state, kind, verbose } => list(&mut groups, (state, kind), *verbose, args.common.json),
@@ -116,26 +117,26 @@ pub(crate) fn run(args: &GroupArgs) -> Result<String, String> {
             delete_offsets(&mut groups, group, topic, *dry_run, args.common.json)
         }
     };
-    done.map_err(|why| printable(&why))
+    done.map_err(|why| why.reworded(printable))
 }
 
 /// Explains why a request about a group has failed.
-fn explained(groups: &mut Groups, name: &str, why: impl std::fmt::Display) -> String {
+fn explained(groups: &mut Groups, name: &str, why: Error) -> Error {
     // A client that may not describe the group does not find it either, but may not read its offsets.
     let is_missing = groups.find(name).is_ok_and(|found| found.is_none()) && groups.offsets(name).is_ok();
-    if is_missing { not_found("group", name) } else { format!("{name}: {why}") }
+    if is_missing { not_found("group", name).into() } else { why.about(name) }
 }
 
 /// Returns the error code with which the coordinator refuses to change a group because of its members; 0 if it has none.
-fn code_for_members(groups: &mut Groups, name: &str) -> Result<i16, String> {
+fn code_for_members(groups: &mut Groups, name: &str) -> Result<i16, Error> {
     if !has_groups(groups)? {
-        return Err(not_found("group", name));
+        return Err(not_found("group", name).into());
     }
     let group = groups.describe(name).map_err(|why| explained(groups, name, why))?;
     Ok(if group.members.is_empty() { 0 } else { ErrorCode::NonEmptyGroup.code() })
 }
 
-fn show(groups: &mut Groups, names: &[String], what: Section, verbose: bool, as_json: bool) -> Result<String, String> {
+fn show(groups: &mut Groups, names: &[String], what: Section, verbose: bool, as_json: bool) -> Result<String, Error> {
     let (mut rows, mut out) = (Vec::new(), String::new());
     for name in names {
         let mut add = |groups: &mut Groups| {
@@ -158,7 +159,7 @@ fn show(groups: &mut Groups, names: &[String], what: Section, verbose: bool, as_
             out += &summary(&lags);
             Ok(())
         };
-        add(groups).map_err(|why: String| explained(groups, name, why))?;
+        add(groups).map_err(|why: Error| explained(groups, name, why))?;
     }
     Ok(if as_json { format!("{}\n", Value::Array(rows)) } else { out })
 }
@@ -175,7 +176,7 @@ fn list(
     (states, kinds): (&[String], &[String]),
     verbose: bool,
     as_json: bool,
-) -> Result<String, String> {
+) -> Result<String, Error> {
     let found = groups.list(states, kinds)?;
     if as_json {
         let row = |g| {
@@ -193,7 +194,7 @@ fn list(
 }
 
 /// Returns what was deleted as text or JSON. Fails if something was not deleted.
-fn deleted(done: Vec<(String, Value)>, failed: &[String], dry_run: DryRun, as_json: bool) -> Result<String, String> {
+fn deleted(done: Vec<(String, Value)>, failed: &[String], dry_run: DryRun, as_json: bool) -> Result<String, Error> {
     dry_run.check_deletions(done.iter().map(|(name, _)| name), failed)?;
     if as_json {
         return Ok(format!("{}\n", Value::Array(done.into_iter().map(|(_, row)| row).collect())));
@@ -201,13 +202,13 @@ fn deleted(done: Vec<(String, Value)>, failed: &[String], dry_run: DryRun, as_js
     Ok(lines(done.into_iter().map(|(name, _)| format!("{} {name}", dry_run.words("deleted", "would delete")))))
 }
 
-fn delete(groups: &mut Groups, names: &[String], dry_run: DryRun, as_json: bool) -> Result<String, String> {
+fn delete(groups: &mut Groups, names: &[String], dry_run: DryRun, as_json: bool) -> Result<String, Error> {
     let (mut done, mut failed) = (Vec::new(), Vec::new());
     for name in names {
         let code = if dry_run.is_on {
             code_for_members(groups, name)
         } else {
-            groups.delete(name).map(|result| result.err().unwrap_or(0)).map_err(String::from)
+            groups.delete(name).map(|result| result.err().unwrap_or(0))
         };
         match code {
             Ok(0) => done.push((name.clone(), json!({ "group": name, "deleted": true }))),
@@ -215,7 +216,7 @@ fn delete(groups: &mut Groups, names: &[String], dry_run: DryRun, as_json: bool)
             Ok(code) => failed.push(format!("{name}: {}", error_reason(code, None))),
             Err(why) => {
                 // Each further group could take its own timeout.
-                failed.push(why);
+                failed.push(why.into_message());
                 break;
             }
         }
@@ -229,17 +230,17 @@ fn delete_offsets(
     topics: &[String],
     dry_run: DryRun,
     as_json: bool,
-) -> Result<String, String> {
+) -> Result<String, Error> {
     let may_exist = !dry_run.is_on || has_groups(groups)?;
     if may_exist && groups.is_share_group(group)? {
         return delete_share_offsets(groups, group, topics, dry_run, as_json);
     }
     let (partitions, unknown) = named_partitions(groups, topics)?;
     if let Some(topic) = unknown.first() {
-        return Err(not_hosted("topic", topic));
+        return Err(not_hosted("topic", topic).into());
     }
     let (code, codes) = if !may_exist {
-        return Err(not_found("group", group));
+        return Err(not_found("group", group).into());
     } else if dry_run.is_on {
         let members = groups.describe(group).map_err(|why| explained(groups, group, why))?.members;
         let mut codes = BTreeMap::new();
@@ -258,7 +259,7 @@ fn delete_offsets(
         groups.delete_offsets(group, &partitions)?
     };
     if code != 0 {
-        return Err(explained(groups, group, error_reason(code, None)));
+        return Err(explained(groups, group, refused_with_reason(code, None)));
     }
     let (mut done, mut failed) = (Vec::new(), Vec::new());
     for ((topic, partition), code) in codes {
@@ -277,22 +278,22 @@ fn delete_share_offsets(
     topics: &[String],
     dry_run: DryRun,
     as_json: bool,
-) -> Result<String, String> {
+) -> Result<String, Error> {
     if let Some(topic) = topics.iter().find(|topic| topic.contains(':')) {
-        return Err(format!(
+        return Err(failure!(
             "--topic {topic}: the offsets of a share group are deleted for whole topics; name no partitions"
         ));
     }
     let (mut done, mut failed) = (Vec::new(), Vec::new());
     let results = if !dry_run.is_on {
-        groups.delete_share_offsets(group, topics).map_err(|why| format!("{}: {why}", printable(group)))?
+        groups.delete_share_offsets(group, topics).map_err(|why| why.about(printable(group)))?
     } else if let code @ 1.. = code_for_members(groups, group)? {
-        return Err(format!("{}: {}", printable(group), error_reason(code, None)));
+        return Err(refused_with_reason(code, None).about(printable(group)));
     } else {
         let found = |topic: &String| {
             Ok((topic.clone(), groups.partitions(topic)?.map(drop).ok_or_else(|| not_hosted("topic", topic).into())))
         };
-        topics.iter().map(found).collect::<Result<_, String>>()?
+        topics.iter().map(found).collect::<Result<_, Error>>()?
     };
     for (topic, result) in results {
         match result {
@@ -313,6 +314,6 @@ mod tests {
         assert_eq!(deleted(done(), &[], DryRun::default(), false).as_deref(), Ok("deleted t-0\n"));
         assert_eq!(deleted(done(), &[], DryRun::default(), true).as_deref(), Ok("[{\"partition\":0}]\n"));
         let failed = ["t-1: A".to_owned(), "t-2: B".to_owned()];
-        assert_eq!(deleted(done(), &failed, DryRun::default(), true), Err("t-1: A; t-2: B; deleted t-0".to_owned()));
+        assert_eq!(deleted(done(), &failed, DryRun::default(), true), Err("t-1: A; t-2: B; deleted t-0".into()));
     }
 }

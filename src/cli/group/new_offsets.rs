@@ -9,6 +9,7 @@ use coreline_client::in_words::{not_hosted, parse_date_time};
 use coreline_client::now_ms;
 use coreline_client::offset_reset::{self, Limit, Offsets, within_logs};
 use coreline_client::offsets_csv::{format_line, parse_csv};
+use coreline_formats::{Error, failure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
@@ -79,7 +80,7 @@ impl Target {
     }
 
     /// Returns where the group reads on, unless a file says it.
-    fn parse(&self) -> Result<offset_reset::Target, String> {
+    fn parse(&self) -> Result<offset_reset::Target, Error> {
         if self.to_earliest {
             Ok(offset_reset::Target::Earliest)
         } else if self.to_latest {
@@ -89,10 +90,10 @@ impl Target {
         } else if let Some(by) = self.shift_by {
             Ok(offset_reset::Target::Shift(by))
         } else if let Some(time) = &self.to_datetime {
-            let wrong = || format!("--to-datetime {time}: expected YYYY-MM-DDThh:mm:ss.sss");
+            let wrong = || failure!("--to-datetime {time}: expected YYYY-MM-DDThh:mm:ss.sss");
             parse_date_time(time).map(offset_reset::Target::Time).ok_or_else(wrong)
         } else if let Some(duration) = &self.by_duration {
-            let ms = parse_duration(duration).map_err(|e| format!("--by-duration {e}"))?;
+            let ms = parse_duration(duration).map_err(|why| why.reworded(|why| format!("--by-duration {why}")))?;
             Ok(offset_reset::Target::Time(now_ms() - ms))
         } else {
             // --to-current
@@ -109,14 +110,14 @@ pub(crate) fn plan(
     scope: Scope<'_>,
     group: &str,
     only: bool,
-) -> Result<Offsets, String> {
+) -> Result<Offsets, Error> {
     let plan = if let Some(path) = &target.from_file {
-        let mut wanted = parse_csv(&read_file(path)?, group, only).map_err(|e| format!("{}: {e}", path.display()))?;
+        let mut wanted = parse_csv(&read_file(path)?, group, only).map_err(|why| why.about(path.display()))?;
         if scope.is_native && !scope.topics.is_empty() {
             let named = BTreeSet::from_iter(partitions_to_reset(groups, scope, &Offsets::new())?);
             wanted.retain(|partition, _| named.contains(partition));
             if wanted.is_empty() {
-                return Err(format!("{}: no offset for --topic {}", path.display(), scope.topics.join(", ")));
+                return Err(failure!("{}: no offset for --topic {}", path.display(), scope.topics.join(", ")));
             }
         }
         within_logs(groups, &wanted)?
@@ -151,16 +152,16 @@ fn partitions_to_reset(
     groups: &mut Groups,
     scope: Scope<'_>,
     committed: &Offsets,
-) -> Result<Vec<TopicPartition>, String> {
+) -> Result<Vec<TopicPartition>, Error> {
     if scope.all_topics {
         return Ok(committed.keys().cloned().collect());
     }
     if scope.topics.is_empty() {
-        return Err("One of the reset scopes should be defined: --all-topics, --topic.".to_owned());
+        return Err("One of the reset scopes should be defined: --all-topics, --topic.".into());
     }
     let (found, unknown) = named_partitions(groups, scope.topics)?;
     if let Some(topic) = unknown.first() {
-        return Err(not_hosted("topic", topic));
+        return Err(not_hosted("topic", topic).into());
     }
     let mut missing = Vec::new();
     for (topic, partition) in &found {
@@ -168,12 +169,12 @@ fn partitions_to_reset(
             missing.push(format!("{topic}-{partition}"));
         }
     }
-    if missing.is_empty() { Ok(found) } else { Err(format!("The partitions \"{}\" do not exist", missing.join(","))) }
+    if missing.is_empty() { Ok(found) } else { Err(failure!("The partitions \"{}\" do not exist", missing.join(","))) }
 }
 
 /// Parses a duration to milliseconds. The error quotes it.
-fn parse_duration(text: &str) -> Result<i64, String> {
-    crate::units::parse_age(text).map_err(|why| format!("{text}: {why}"))
+fn parse_duration(text: &str) -> Result<i64, Error> {
+    crate::units::parse_age(text).map_err(|why| why.about(text))
 }
 
 #[cfg(test)]
@@ -228,7 +229,7 @@ mod tests {
     #[test]
     fn a_file_must_have_offsets_of_the_only_group() {
         for file in ["", "misspelled,a,0,1\n"] {
-            assert!(parse_csv(file, "g", true).is_err_and(|why| why.contains("group g")), "{file:?}");
+            assert!(parse_csv(file, "g", true).is_err_and(|why| why.message().contains("group g")), "{file:?}");
             assert_eq!(parse_csv(file, "g", false), Ok(Offsets::new()), "{file:?}");
         }
     }

@@ -8,6 +8,7 @@ use coreline_client::groups::redrive::{Limits, Redrive, Selection, Status, parse
 use coreline_client::groups::topic_arg;
 use coreline_client::in_words::{counted, parse_date_time};
 use coreline_client::{ClusterAccess, now_ms};
+use coreline_formats::Error;
 use serde_json::{Value, json};
 use std::ops::RangeInclusive;
 
@@ -38,14 +39,14 @@ pub(super) struct RedriveArgs {
     dry_run: DryRun,
 }
 
-fn parse_moment(text: &str) -> Result<i64, String> {
+fn parse_moment(text: &str) -> Result<i64, Error> {
     let ago = || units::parse_age(text).ok().map(|ms| now_ms().saturating_sub(ms));
     parse_date_time(text)
         .or_else(ago)
-        .ok_or_else(|| "expected a time such as 2026-01-31 12:00, or a duration such as 2h".to_owned())
+        .ok_or_else(|| "expected a time such as 2026-01-31 12:00, or a duration such as 2h".into())
 }
 
-pub(super) fn run(access: &ClusterAccess, args: &RedriveArgs, as_json: bool) -> Result<String, String> {
+pub(super) fn run(access: &ClusterAccess, args: &RedriveArgs, as_json: bool) -> Result<String, Error> {
     let topic = |text: &String| topic_arg(text).map(|(name, partitions)| (name.to_owned(), partitions));
     let selection = Selection {
         topics: args.topic.iter().map(topic).collect::<Result<_, _>>()?,

@@ -5,6 +5,7 @@ use crate::dry_run::{DryRun, has_groups};
 use clap::ArgGroup;
 use coreline_client::groups::{Groups, TopicPartition};
 use coreline_client::offset_reset::{apply, state_with_members};
+use coreline_formats::{Error, failure};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -34,12 +35,14 @@ pub(super) struct ResetArgs {
     dry_run: DryRun,
 }
 
-pub(super) fn run(groups: &mut Groups, args: &ResetArgs, as_json: bool) -> Result<String, String> {
+pub(super) fn run(groups: &mut Groups, args: &ResetArgs, as_json: bool) -> Result<String, Error> {
     let (group, is_done) = (&args.group, args.execute && !args.dry_run.is_on);
     let is_new = !is_done && !has_groups(groups)?;
     if !is_new && let Some(state) = state_with_members(groups, group)? {
         let group = coreline_client::in_words::printable(group);
-        return Err(format!("{group}: offsets can only be reset while the group has no members; its state is {state}"));
+        return Err(failure!(
+            "{group}: offsets can only be reset while the group has no members; its state is {state}"
+        ));
     }
     let scope = Scope { topics: &args.topic, all_topics: args.all_topics, is_new, is_native: true };
     let offsets = plan(groups, &args.target, scope, group, true)?;

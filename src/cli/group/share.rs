@@ -4,10 +4,11 @@ use crate::table::table;
 use coreline_client::groups::Groups;
 use coreline_client::groups::share::age_in_words;
 use coreline_client::lateness::seconds;
+use coreline_formats::Error;
 use serde_json::{Value, json};
 
 /// Returns one row for each partition of a share group.
-pub(super) fn offsets_json(groups: &mut Groups, name: &str) -> Result<Vec<Value>, String> {
+pub(super) fn offsets_json(groups: &mut Groups, name: &str) -> Result<Vec<Value>, Error> {
     let members = groups.describe(name)?.members;
     let rows = groups.share_backlog(name)?.into_iter().map(|((topic, partition), progress)| {
         let readers = members.iter().filter(|member| member.assignment.get(&topic).is_some_and(|own| own.contains(&partition)));
@@ -27,7 +28,7 @@ pub(super) fn cell(value: &Value) -> String {
 }
 
 /// Returns the rows of [`offsets_json`] as a table.
-pub(super) fn offsets_text(groups: &mut Groups, name: &str) -> Result<String, String> {
+pub(super) fn offsets_text(groups: &mut Groups, name: &str) -> Result<String, Error> {
     let cells = |row: Value| {
         let age = row["oldestRecordAgeMs"].as_i64().filter(|_| row["lag"] != 0).map(age_in_words);
         let cells = ["group", "topic", "partition", "startOffset", "lag", "members"].map(|key| cell(&row[key]));

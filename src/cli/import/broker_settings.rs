@@ -17,6 +17,7 @@ use coreline_config::shared_defaults::{self, BrokerDefaults};
 use coreline_config::{AUTHORIZER_KEY, AlterOperation, Scope, alter, backup, racks, read_properties};
 use coreline_formats::log::index::{TIME_ENTRY_LEN, TimeEntry, valid_time_index};
 use coreline_formats::log::segment::{FileKind, parse_file_name};
+use coreline_formats::{Error, failure};
 use std::path::Path;
 
 const RETENTION: &str = "log.retention.ms";
@@ -40,7 +41,7 @@ impl BrokerSettings {
         plan: &Plan,
         kafka: Option<&KafkaMetadata>,
         now_ms: i64,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         let dynamic = kafka.map(|kafka| kafka.settings_of(OF_BROKER, "")).unwrap_or_default();
         if let Some(path) = &args.config {
             return Self::of_file(path, &dynamic);
@@ -69,9 +70,9 @@ impl BrokerSettings {
     }
 
     /// `dynamic` are Kafka's dynamic defaults, which took precedence over its file.
-    fn of_file(path: &Path, dynamic: &Settings) -> Result<Self, String> {
-        let failed = |why: String| format!("--config {}: {why}", path.display());
-        let lines = read_properties(&read_small_file(path)?).map_err(|error| failed(error.to_string()))?;
+    fn of_file(path: &Path, dynamic: &Settings) -> Result<Self, Error> {
+        let failed = |why: Error| why.about(format!("--config {}", path.display()));
+        let lines = read_properties(&read_small_file(path)?).map_err(|error| failed(failure!("{error}")))?;
         let file: Settings = lines.into_iter().map(|line| (line.key, line.value)).collect();
         let mut found = Self::default();
         for (key, value) in BrokerDefaults::of_file(&file).map_err(failed)?.chosen() {

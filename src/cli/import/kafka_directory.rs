@@ -10,6 +10,7 @@ use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_formats::log::partition_metadata;
 use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_formats::protocol::topic_name::parse_directory;
+use coreline_formats::{Error, failure};
 use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::io::Errno;
 use std::collections::BTreeMap;
@@ -68,12 +69,12 @@ impl KafkaDirectory {
     ///
     /// # Errors
     /// It is not one of Kafka, or cannot be read.
-    pub(super) fn read(path: &Path) -> Result<Self, String> {
+    pub(super) fn read(path: &Path) -> Result<Self, Error> {
         let shown = path.display();
-        let failed = |e: io::Error| format!("{shown}: {e}");
+        let failed = |e: io::Error| failure!("{shown}: {e}");
         let metadata = names(&path.join(METADATA)).map_err(failed)?;
         if has_log(&metadata) {
-            return Err(format!("{shown} is a Coreline data directory, not a Kafka one: start a node on it directly"));
+            return Err(failure!("{shown} is a Coreline data directory, not a Kafka one: start a node on it directly"));
         }
         let (node, cluster_id) = owner(path).map_err(failed)?;
         let offsets = |name: &str| checkpoint(&path.join(name)).map_err(failed);
@@ -84,7 +85,7 @@ impl KafkaDirectory {
         for name in names(path).map_err(failed)? {
             let Some((topic, index)) = parse_directory(&name).filter(|_| name != METADATA) else { continue };
             let (directory, key) = (path.join(&name), (topic.to_owned(), index));
-            let found = PartitionFiles::read(&directory).map_err(|e| format!("{}: {e}", directory.display()))?;
+            let found = PartitionFiles::read(&directory).map_err(|e| failure!("{}: {e}", directory.display()))?;
             if let Some(found) = found {
                 let (log_start, cleaned_to) = (starts.get(&key).copied(), cleaned.get(&key).copied());
                 let noted_end = ends.iter().filter_map(|noted| noted.get(&key)).copied().max().unwrap_or_default();
@@ -93,7 +94,7 @@ impl KafkaDirectory {
         }
         // One of several log.dirs may have no partitions yet, only the id of its node.
         if partitions.is_empty() && metadata.is_empty() && node.is_none() {
-            return Err(format!("{shown}: expected a Kafka data directory, as listed in its log.dirs"));
+            return Err(failure!("{shown}: expected a Kafka data directory, as listed in its log.dirs"));
         }
         // A directory of metadata alone never has the file.
         let is_clean = partitions.is_empty() || path.join(CLEAN).exists();
@@ -169,10 +170,10 @@ fn end_of(segment: &Path, base: i64) -> io::Result<Option<i64>> {
 ///
 /// # Errors
 /// Kafka runs on it.
-pub(super) fn keep_kafka_out(directory: &Path) -> Result<Option<File>, String> {
+pub(super) fn keep_kafka_out(directory: &Path) -> Result<Option<File>, Error> {
     let Ok(file) = File::open(directory.join(".lock")) else { return Ok(None) };
     match fcntl_lock(&file, FlockOperation::NonBlockingLockShared) {
-        Err(Errno::AGAIN | Errno::ACCESS) => Err(format!(
+        Err(Errno::AGAIN | Errno::ACCESS) => Err(failure!(
             "{}: Kafka is running on this directory. Shut it down first, with kafka-server-stop or SIGTERM",
             directory.display()
         )),

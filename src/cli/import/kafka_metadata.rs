@@ -7,6 +7,7 @@
 use coreline_cluster::controller::security::{SecurityChange, SecurityImage};
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::wire::{DecodeError, Reader};
+use coreline_formats::{Error, failure};
 use coreline_security::acl_binding::{Acl, Operation, PatternKind, Permission, ResourceKind};
 use coreline_security::protocol::ScramHash;
 use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
@@ -119,14 +120,14 @@ impl KafkaMetadata {
     ///
     /// # Errors
     /// A newer Kafka has written the record, or it is damaged.
-    pub(super) fn apply(&mut self, record: &[u8]) -> Result<(), String> {
+    pub(super) fn apply(&mut self, record: &[u8]) -> Result<(), Error> {
         let wrong = |error: DecodeError| error.to_string();
         let mut reader = Reader::new(record);
         let frame = reader.varint("frame version").map_err(wrong)?;
         let kind = reader.varint("type").map_err(wrong)?;
         let version = reader.varint("version").map_err(wrong)?;
         if frame != FRAME_VERSION {
-            return Err(format!("a metadata record has frame version {frame}, expected {FRAME_VERSION}"));
+            return Err(failure!("a metadata record has frame version {frame}, expected {FRAME_VERSION}"));
         }
         match kind {
             BEGIN_TRANSACTION => self.waiting = Some(Vec::new()),
@@ -138,7 +139,7 @@ impl KafkaMetadata {
             _ if self.waiting.is_some() => self.waiting.iter_mut().for_each(|all| all.push(record.to_vec())),
             _ => match version_max(kind) {
                 Some(max) if version > max => {
-                    return Err(format!(
+                    return Err(failure!(
                         "a metadata record of type {kind} has version {version}, but the highest supported version \
                          is {max}: it was written by a newer Kafka release"
                     ));
@@ -563,12 +564,12 @@ pub(super) mod tests {
     #[test]
     fn what_is_needed_and_unknown_is_refused() {
         let apply = |record: &[u8]| KafkaMetadata::default().apply(record);
-        assert!(apply(&record(PARTITION, 3, |_| {})).is_err_and(|e| e.contains("a newer Kafka")));
-        assert!(apply(&[2, 2, 0]).is_err_and(|e| e.contains("frame version 2")));
+        assert!(apply(&record(PARTITION, 3, |_| {})).is_err_and(|e| e.message().contains("a newer Kafka")));
+        assert!(apply(&[2, 2, 0]).is_err_and(|e| e.message().contains("frame version 2")));
         assert!(apply(&record(TOPIC, 0, |_| {})).is_err(), "cut short");
         assert_eq!(apply(&record(99, 7, |b| b.put_u8(1))), Ok(()), "no import needs it");
         let acl = record(ACL, 0, |b| b.put_slice(&[99; 17]));
-        assert!(apply(&acl).is_err_and(|e| e.contains("kind of resource 99 is not known")));
+        assert!(apply(&acl).is_err_and(|e| e.message().contains("kind of resource 99 is not known")));
     }
 
     proptest! {

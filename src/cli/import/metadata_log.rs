@@ -11,6 +11,7 @@ use crate::log::data_dir::names;
 use coreline_formats::log::batch;
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
 use coreline_formats::log::segment::{FileKind, parse_file_name};
+use coreline_formats::{Error, failure};
 use std::fmt::Display;
 use std::path::Path;
 
@@ -18,9 +19,9 @@ use std::path::Path;
 ///
 /// # Errors
 /// A file cannot be read or is damaged, or a newer Kafka has written it.
-pub(super) fn read(directory: &Path) -> Result<Option<(i64, KafkaMetadata)>, String> {
+pub(super) fn read(directory: &Path) -> Result<Option<(i64, KafkaMetadata)>, Error> {
     let shown = directory.display();
-    let files = names(directory).map_err(|e| format!("{shown}: {e}"))?;
+    let files = names(directory).map_err(|e| failure!("{shown}: {e}"))?;
     let snapshot = files.iter().filter_map(|name| Some((snapshot_id(name)?, name))).max();
     let is_log = |name: &&String| matches!(parse_file_name(name), Some((_, FileKind::Log)));
     let mut logs: Vec<&String> = files.iter().filter(is_log).collect();
@@ -47,7 +48,7 @@ fn snapshot_id(name: &str) -> Option<(i64, i32)> {
 /// Applies the records of a file from offset `next` on, and returns the offset after its last one. The last segment is
 /// read up to the first damage, which is noted: an unfinished batch at its end looks like a damaged one that later
 /// records follow.
-fn apply_file(metadata: &mut KafkaMetadata, path: &Path, mut next: i64, is_last: bool) -> Result<i64, String> {
+fn apply_file(metadata: &mut KafkaMetadata, path: &Path, mut next: i64, is_last: bool) -> Result<i64, Error> {
     let wrong = |what: &dyn Display| format!("{}: {what}", path.display());
     let mut reader = BatchReader::open(path).map_err(|e| wrong(&e))?;
     loop {
@@ -64,7 +65,7 @@ fn apply_file(metadata: &mut KafkaMetadata, path: &Path, mut next: i64, is_last:
         };
         let damage = wrong(&format!("corrupt at byte {position}: {what}"));
         if !is_last {
-            return Err(damage);
+            return Err(damage.into());
         }
         metadata.damage = Some(damage);
         return Ok(next);
@@ -77,18 +78,18 @@ fn apply_batch(
     header: &batch::RecordBatchHeader,
     bytes: &[u8],
     next: i64,
-) -> Result<i64, String> {
+) -> Result<i64, Error> {
     if header.next_offset().0 <= next {
         return Ok(next);
     }
     if header.base_offset.0 > next {
-        return Err(format!("the records from offset {next} to {} are missing", header.base_offset.0 - 1));
+        return Err(failure!("the records from offset {next} to {} are missing", header.base_offset.0 - 1));
     }
     let mut applied = Ok(());
     if !header.is_control() {
         batch::for_each_record(header, bytes, DECOMPRESSED_BYTES_MAX, |record| {
             if let Some(value) = record.value.filter(|_| applied.is_ok() && record.offset.0 >= next) {
-                applied = metadata.apply(value).map_err(|e| format!("offset {}: {e}", record.offset));
+                applied = metadata.apply(value).map_err(|e| e.about(format!("offset {}", record.offset)));
             }
         })
         .map_err(|e| e.to_string())?;

@@ -46,6 +46,7 @@ use coreline_cluster::controller::meta_properties::{MetaProperties, new_id};
 use coreline_cluster::controller::security::SecurityChange;
 use coreline_config::BrokerConfig;
 use coreline_formats::ids::{BrokerId, TopicId};
+use coreline_formats::{Error, failure};
 use coreline_security::Secret;
 use imported_topics::Plan;
 use kafka_directory::{KafkaDirectory, keep_kafka_out};
@@ -106,21 +107,21 @@ impl ImportArgs {
 /// # Errors
 /// Returns a message for the user if Kafka runs, if something is lost that the user has not accepted, or if a directory
 /// cannot be read or written.
-pub(crate) fn run(args: &ImportArgs) -> Result<String, String> {
+pub(crate) fn run(args: &ImportArgs) -> Result<String, Error> {
     let _locks: Vec<_> = args.directories.iter().map(|path| keep_kafka_out(path)).collect::<Result<_, _>>()?;
     let directories: Vec<KafkaDirectory> =
         args.directories.iter().map(|path| KafkaDirectory::read(path)).collect::<Result<_, _>>()?;
     args.to.iter().try_for_each(|to| check_apart(to, &args.directories))?;
     if args.to.len() > 1 {
         let checked = BrokerConfig::from_settings([("log.dirs".to_owned(), args.log_dirs())]);
-        checked.map_err(|errors| format!("--to: {}", errors[0]))?;
+        checked.map_err(|errors| failure!("--to: {}", errors[0]))?;
     }
     let kafka = newest_metadata(&args.directories)?;
     if kafka.is_none() && directories.iter().all(|found| found.partitions.is_empty()) {
-        return Err("none of the directories contains a topic: specify all directories in Kafka's log.dirs".to_owned());
+        return Err("none of the directories contains a topic: specify all directories in Kafka's log.dirs".into());
     }
     if kafka.is_none() && args.topic_settings.is_empty() {
-        return Err(format!(
+        return Err(failure!(
             "none of the directories contains Kafka's metadata log, {METADATA}, so the topic settings are unknown, \
              and the node would delete records that are older than 7 days. Also specify the directory in \
              metadata.log.dir. ZooKeeper clusters have none: pass the settings that matter, such as --topic-config \
@@ -170,10 +171,10 @@ pub(crate) fn run(args: &ImportArgs) -> Result<String, String> {
     let kept: BTreeSet<&Path> = jobs.iter().map(|job| job.to.as_path()).collect();
     for (other, path) in others.iter().zip(&args.to[1..]) {
         let finished = other.keep_only(&kept).and_then(|()| other.finish_other(node_id, &new.cluster_id));
-        finished.map_err(|e| format!("{}: {e}", path.display()))?;
+        finished.map_err(|e| failure!("{}: {e}", path.display()))?;
     }
     let finished = new.keep_only(&kept).and_then(|()| new.finish(&records, settings.inherited_file(), &properties));
-    finished.map_err(|e| format!("{}: {e}", args.to[0].display()))?;
+    finished.map_err(|e| failure!("{}: {e}", args.to[0].display()))?;
     let lost = plan.losses.iter().chain(&damaged).cloned().collect();
     Ok(Report { topics: plan.topics.len(), partitions: jobs.len(), bytes, lost, notes, settings }.text(
         args,
@@ -189,7 +190,7 @@ fn preview(
     directories: &[KafkaDirectory],
     (node, cluster_id): (i32, Option<String>),
     settings: BrokerSettings,
-) -> Result<String, String> {
+) -> Result<String, Error> {
     let cluster_id = NewDirectory::check(&args.to[0], cluster_id)?;
     // An interrupted import may have written to the other directories.
     if NewDirectory::check_empty(&args.to[0]).is_ok() {
@@ -212,21 +213,25 @@ fn preview(
 }
 
 /// Refuses a new directory that is within one of Kafka.
-fn check_apart(to: &Path, directories: &[PathBuf]) -> Result<(), String> {
-    let failed = |path: &Path, e: io::Error| format!("{}: {e}", path.display());
+fn check_apart(to: &Path, directories: &[PathBuf]) -> Result<(), Error> {
+    let failed = |path: &Path, e: io::Error| failure!("{}: {e}", path.display());
     let to = std::path::absolute(to).map_err(|e| failed(to, e))?;
     // The directory may not exist yet.
     let real = to.ancestors().find_map(|path| fs::canonicalize(path).ok()).unwrap_or_else(|| to.clone());
     for directory in directories {
         if real.starts_with(fs::canonicalize(directory).map_err(|e| failed(directory, e))?) {
-            return Err(format!("--to {}: the path is inside Kafka's directory {}", to.display(), directory.display()));
+            return Err(failure!(
+                "--to {}: the path is inside Kafka's directory {}",
+                to.display(),
+                directory.display()
+            ));
         }
     }
     Ok(())
 }
 
 /// Returns the newest of the metadata logs in the directories; `None` if there is none.
-fn newest_metadata(directories: &[PathBuf]) -> Result<Option<KafkaMetadata>, String> {
+fn newest_metadata(directories: &[PathBuf]) -> Result<Option<KafkaMetadata>, Error> {
     let mut newest: Option<(i64, KafkaMetadata)> = None;
     for directory in directories {
         if let Some(found) = metadata_log::read(&directory.join(METADATA))?
@@ -239,12 +244,12 @@ fn newest_metadata(directories: &[PathBuf]) -> Result<Option<KafkaMetadata>, Str
 }
 
 /// Returns the id of the cluster to which all directories belong; `None` if none of them tells it.
-fn cluster_id(directories: &[KafkaDirectory]) -> Result<Option<String>, String> {
+fn cluster_id(directories: &[KafkaDirectory]) -> Result<Option<String>, Error> {
     let mut known = directories.iter().filter_map(|found| Some((found, found.cluster_id.as_ref()?)));
     let Some((first, id)) = known.next() else { return Ok(None) };
     match known.find(|(_, other)| *other != id) {
         None => Ok(Some(id.clone())),
-        Some((other, _)) => Err(format!(
+        Some((other, _)) => Err(failure!(
             "{} and {} belong to different clusters: import each into a separate directory",
             first.path.display(),
             other.path.display()
@@ -253,7 +258,7 @@ fn cluster_id(directories: &[KafkaDirectory]) -> Result<Option<String>, String> 
 }
 
 /// Refuses to go on if something is lost that the user has not accepted.
-fn check_accepted(args: &ImportArgs, losses: &[String], directories: &[KafkaDirectory]) -> Result<(), String> {
+fn check_accepted(args: &ImportArgs, losses: &[String], directories: &[KafkaDirectory]) -> Result<(), Error> {
     if args.accept_loss || losses.is_empty() {
         return Ok(());
     }
@@ -270,7 +275,7 @@ fn check_accepted(args: &ImportArgs, losses: &[String], directories: &[KafkaDire
     }
     text += "To continue without them, add --accept-loss: a corrupt partition is then truncated before the first corrupt \
          batch";
-    Err(text)
+    Err(text.into())
 }
 
 fn jobs<'a>(plan: &'a Plan, from: &[KafkaDirectory], to: &[PathBuf]) -> Vec<Job<'a>> {
@@ -290,7 +295,7 @@ fn jobs<'a>(plan: &'a Plan, from: &[KafkaDirectory], to: &[PathBuf]) -> Vec<Job<
 }
 
 /// Copies all partitions, several at a time. Returns the bytes of their segments, and what is damaged.
-fn copy_all(jobs: &[Job<'_>], accepts_loss: bool) -> Result<(u64, Vec<String>), String> {
+fn copy_all(jobs: &[Job<'_>], accepts_loss: bool) -> Result<(u64, Vec<String>), Error> {
     let (begun, done) = (AtomicUsize::new(0), AtomicU64::new(0));
     let progress = || {
         let (bytes, partition) = (done.load(Ordering::Relaxed), begun.load(Ordering::Relaxed));
@@ -302,7 +307,7 @@ fn copy_all(jobs: &[Job<'_>], accepts_loss: bool) -> Result<(u64, Vec<String>), 
         begun.fetch_add(1, Ordering::Relaxed);
         let Job { files, to, .. } = &jobs[at];
         let copied = copy::copy(&jobs[at], accepts_loss, &done);
-        copied.map_err(|e| format!("copying {} to {}: {e}", files.path.display(), to.display()))
+        copied.map_err(|e| failure!("copying {} to {}: {e}", files.path.display(), to.display()))
     })?;
     Ok((done.into_inner(), damaged.into_iter().flatten().collect()))
 }

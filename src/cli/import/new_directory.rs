@@ -15,6 +15,7 @@ use coreline_cluster::controller::voters::first_voter_id;
 use coreline_cluster::disks::METADATA_LINK;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::topic_name::parse_directory;
+use coreline_formats::{Error, failure};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
@@ -30,28 +31,28 @@ pub(crate) struct NewDirectory {
 
 impl NewDirectory {
     /// Checks that a directory is new or empty.
-    pub(crate) fn check_empty(path: &Path) -> Result<(), String> {
+    pub(crate) fn check_empty(path: &Path) -> Result<(), Error> {
         match first_content(path)? {
-            Some(name) => Err(format!("{}: expected a new or an empty directory, found {name} in it", path.display())),
+            Some(name) => Err(failure!("{}: expected a new or an empty directory, found {name} in it", path.display())),
             None => Ok(()),
         }
     }
 
     /// Checks that a directory is new or empty, or that this cluster was being imported into it. Returns the id of the
     /// cluster; one whose id nobody knows gets a new one.
-    pub(crate) fn check(path: &Path, cluster_id: Option<String>) -> Result<String, String> {
+    pub(crate) fn check(path: &Path, cluster_id: Option<String>) -> Result<String, Error> {
         let shown = path.display();
-        let failed = |e: io::Error| format!("{shown}: {e}");
+        let failed = |e: io::Error| failure!("{shown}: {e}");
         let properties = read_if_there(&path.join(META_PROPERTIES)).map_err(failed)?;
         let begun = match properties.map(|file| cluster_of_unfinished_import(&file)) {
             Some(Some(begun)) => Some(begun),
-            Some(None) => return Err(format!("{shown} is already the data directory of a node: choose a new one")),
+            Some(None) => return Err(failure!("{shown} is already the data directory of a node: choose a new one")),
             None => Self::check_empty(path).map(|()| None)?,
         };
         if let (Some(begun), Some(cluster_id)) = (&begun, &cluster_id)
             && begun != cluster_id
         {
-            return Err(format!(
+            return Err(failure!(
                 "{shown}: contains an unfinished import of another cluster, {begun}: finish that import, or remove \
                  the directory"
             ));
@@ -63,8 +64,8 @@ impl NewDirectory {
     ///
     /// # Errors
     /// The directory fails [`Self::check`], or cannot be written.
-    pub(crate) fn begin(path: &Path, cluster_id: Option<String>) -> Result<Self, String> {
-        let (cluster_id, failed) = (Self::check(path, cluster_id)?, |e: io::Error| format!("{}: {e}", path.display()));
+    pub(crate) fn begin(path: &Path, cluster_id: Option<String>) -> Result<Self, Error> {
+        let (cluster_id, failed) = (Self::check(path, cluster_id)?, |e: io::Error| failure!("{}: {e}", path.display()));
         fs::create_dir_all(path).map_err(failed)?;
         let lock = lock(path)?;
         write_file(&path.join(META_PROPERTIES), unfinished_import(&cluster_id).as_bytes()).map_err(failed)?;
@@ -73,10 +74,10 @@ impl NewDirectory {
 
     /// As [`Self::begin`], for a directory without the metadata. These are finished first, so an interrupted import may
     /// have finished it already. `marker` names the import, as the cluster id of [`Self::begin`] does.
-    pub(crate) fn begin_other(path: &Path, marker: &str, cluster_id: &str) -> Result<Self, String> {
+    pub(crate) fn begin_other(path: &Path, marker: &str, cluster_id: &str) -> Result<Self, Error> {
         if Self::is_finished_other(path, cluster_id) {
             let written = write_file(&path.join(META_PROPERTIES), unfinished_import(marker).as_bytes());
-            written.map_err(|e| format!("{}: {e}", path.display()))?;
+            written.map_err(|e| failure!("{}: {e}", path.display()))?;
         }
         Self::begin(path, Some(marker.to_owned()))
     }

@@ -8,6 +8,7 @@ use coreline_cluster::controller::{ClusterImage, ConfigResource, MetadataRecord,
 use coreline_config::{AlterOperation, Scope, alter, broker_key, tiering};
 use coreline_formats::ids::{BrokerId, PartitionIndex};
 use coreline_formats::protocol::topic_name::{OFFSETS_TOPIC, STATE_TOPIC};
+use coreline_formats::{Error, failure};
 use std::collections::BTreeMap;
 
 /// The first free producer id if Kafka's metadata are missing. No cluster has ever used this many.
@@ -25,9 +26,8 @@ pub(super) struct TopicSetting {
 
 impl TopicSetting {
     /// Parses `[topic:]key=value`.
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let expected = || "expected TOPIC:KEY=VALUE, or KEY=VALUE for all topics".to_owned();
-        let (name, value) = text.split_once('=').ok_or_else(expected)?;
+    pub(super) fn parse(text: &str) -> Result<Self, Error> {
+        let (name, value) = text.split_once('=').ok_or("expected TOPIC:KEY=VALUE, or KEY=VALUE for all topics")?;
         let (topic, key) = match name.split_once(':') {
             Some((topic, key)) => (Some(topic.trim().to_owned()), key),
             None => (None, name),
@@ -39,28 +39,28 @@ impl TopicSetting {
 }
 
 /// Refuses settings for topics that the import does not have.
-pub(super) fn check_topics(given: &[TopicSetting], plan: &Plan) -> Result<(), String> {
+pub(super) fn check_topics(given: &[TopicSetting], plan: &Plan) -> Result<(), Error> {
     let is_there = |name: &String| plan.topics.iter().any(|topic| topic.name == *name);
     match given.iter().find(|setting| setting.topic.as_ref().is_some_and(|name| !is_there(name))) {
         Some(TopicSetting { topic, key, .. }) => {
             let topic = topic.as_deref().unwrap_or_default();
-            Err(format!("--topic-config {topic}:{key}: {}", not_found("topic", topic)))
+            Err(failure!("--topic-config {topic}:{key}: {}", not_found("topic", topic)))
         }
         None => Ok(()),
     }
 }
 
 /// Checks a setting as a node does when somebody changes it.
-fn check(scope: Scope, key: &str, value: &str) -> Result<(), String> {
+fn check(scope: Scope, key: &str, value: &str) -> Result<(), Error> {
     if scope == Scope::Broker {
         // A node accepts keys without effect, but the report of an import must name them.
         broker_key(key).map_err(|error| error.to_string())?;
     }
     if scope == Scope::Topic && tiering::is_enabled(&BTreeMap::from([(key.to_owned(), value.to_owned())])) {
-        return Err("enable tiered storage after the import, once the node has an object store".to_owned());
+        return Err("enable tiered storage after the import, once the node has an object store".into());
     }
     let operation = (key.to_owned(), AlterOperation::Set, Some(value.to_owned()));
-    alter(scope, &BTreeMap::new(), &[operation]).map(drop).map_err(|refusal| refusal.message)
+    alter(scope, &BTreeMap::new(), &[operation]).map(drop).map_err(|refusal| refusal.message.into())
 }
 
 /// Whose metadata they are.

@@ -14,6 +14,7 @@ use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::batch::{self, BatchBuilder, RecordBatchHeader};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
 use coreline_formats::log::segment::{FileKind, file_name};
+use coreline_formats::{Error, failure};
 use coreline_node::coordinator::partition_of_id::partition_of;
 use coreline_share_groups::kafka_state::{KafkaState, Translated};
 use std::collections::BTreeMap;
@@ -24,7 +25,7 @@ use std::path::Path;
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// Writes the progress into the partitions that `jobs` have copied. Returns what is lost.
-pub(super) fn carry_over(plan: &Plan, jobs: &[Job<'_>]) -> Result<Vec<String>, String> {
+pub(super) fn carry_over(plan: &Plan, jobs: &[Job<'_>]) -> Result<Vec<String>, Error> {
     let (mut state, mut lost) = (KafkaState::default(), Vec::new());
     for path in &plan.share_state {
         lost.extend(
@@ -39,7 +40,7 @@ pub(super) fn carry_over(plan: &Plan, jobs: &[Job<'_>]) -> Result<Vec<String>, S
     }
     for (index, records) in by_partition {
         match jobs.iter().find(|job| (job.topic, job.index) == (OFFSETS_TOPIC, index)) {
-            Some(job) => append(job, &records).map_err(|e| format!("{}: {e}", job.to.display()))?,
+            Some(job) => append(job, &records).map_err(|e| failure!("{}: {e}", job.to.display()))?,
             None => lost.push(format!("{OFFSETS_TOPIC}-{index} is missing: its share groups lose their progress")),
         }
     }

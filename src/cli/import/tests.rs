@@ -8,6 +8,7 @@ use crate::log::data_dir::{META_PROPERTIES, METADATA, names, properties, topics}
 use clap::Parser;
 use coreline_cluster::controller::meta_properties::unfinished_import;
 use coreline_config::shared_defaults;
+use coreline_formats::Error;
 use coreline_formats::ids::{LeaderEpoch, Offset, ProducerId, TopicId};
 use coreline_formats::log::batch::BatchBuilder;
 use coreline_formats::log::index::TimeEntry;
@@ -90,7 +91,7 @@ impl Kafka {
         fs::write(&path, bytes).expect("written");
     }
 
-    fn import(&self, more: &[&str]) -> Result<String, String> {
+    fn import(&self, more: &[&str]) -> Result<String, Error> {
         let words = ["import".into(), self.path().into_os_string(), "--to".into(), self.new_path().into_os_string()];
         let line = Line::try_parse_from(words.into_iter().chain(more.iter().map(Into::into))).expect("valid flags");
         run(&line.args)
@@ -197,7 +198,7 @@ fn topics_are_taken_over_with_offsets_ids_and_settings() {
     let id = fs::read_to_string(new.join("payments-0/partition.metadata")).expect("a file");
     assert_eq!(partition_metadata::decode(&id), Some(PAYMENTS));
     assert!(new.join("payments-0/00000000000000000000.txnindex").exists());
-    assert!(kafka.import(&[]).is_err_and(|e| e.contains("is already the data directory of a node")));
+    assert!(kafka.import(&[]).is_err_and(|e| e.message().contains("is already the data directory of a node")));
 }
 
 /// Kafka before 2.8 notes them, and a node would take the index for damaged: it would read all records of the partition
@@ -236,9 +237,12 @@ fn damage_is_named_and_a_repeated_import_goes_on() {
     let kafka = Kafka::new();
     kafka.damage();
     let refused = kafka.import(&[]).expect_err("a batch is damaged");
-    assert!(refused.contains("orders-0/00000000000000000000.log: corrupt at byte 387: "), "{refused}");
-    assert!(refused.contains("--accept-loss") && !refused.contains("shut down cleanly"), "{refused}");
-    assert!(properties(&kafka.new_path()).is_err_and(|e| e.contains("has not finished")));
+    assert!(refused.message().contains("orders-0/00000000000000000000.log: corrupt at byte 387: "), "{refused}");
+    assert!(
+        refused.message().contains("--accept-loss") && !refused.message().contains("shut down cleanly"),
+        "{refused}"
+    );
+    assert!(properties(&kafka.new_path()).is_err_and(|e| e.message().contains("has not finished")));
     // What is complete is not copied again.
     let copy = kafka.new_path().join("payments-0").join(LOG);
     let original = fs::metadata(kafka.path().join("payments-0").join(LOG)).expect("a file");
@@ -287,8 +291,8 @@ fn records_that_are_missing_at_the_end_are_noticed() {
     kafka.write("recovery-point-offset-checkpoint", b"0\n2\norders 0 31\npayments 0 20\n");
     kafka.write("replication-offset-checkpoint", b"0\n2\norders 0 30\npayments 0 18\n");
     let refused = kafka.import(&[]).expect_err("orders ends at 30");
-    assert!(refused.contains("orders-0: ends at offset 30, but Kafka's log end offset was 31"), "{refused}");
-    assert!(!refused.contains("payments"), "{refused}");
+    assert!(refused.message().contains("orders-0: ends at offset 30, but Kafka's log end offset was 31"), "{refused}");
+    assert!(!refused.message().contains("payments"), "{refused}");
     let said = kafka.import(&["--accept-loss"]).expect("imports");
     assert!(said.contains("lost: ") && said.contains("orders-0: ends at offset 30"), "{said}");
     assert_eq!(fs::metadata(kafka.new_path().join("orders-0").join(LOG)).expect("a file").len(), 3363);
@@ -308,7 +312,7 @@ fn segments_that_are_missing_between_others_are_noticed() {
     let kafka = with_gap();
     let missing = "orders-0: the files with offsets 30 to 39 are missing in ";
     let refused = kafka.import(&[]).expect_err("a segment is missing");
-    assert!(refused.contains(missing) && refused.contains("--accept-loss"), "{refused}");
+    assert!(refused.message().contains(missing) && refused.message().contains("--accept-loss"), "{refused}");
     assert!(!kafka.new_path().exists());
     let said = kafka.import(&["--accept-loss"]).expect("imports");
     assert!(said.contains(&format!("lost: {missing}")), "{said}");
@@ -317,7 +321,7 @@ fn segments_that_are_missing_between_others_are_noticed() {
     let kafka = with_gap();
     kafka.write("cleaner-offset-checkpoint", b"0\n1\norders 0 40\n");
     kafka.write("orders-0/00000000000000000035.index", b"");
-    assert!(kafka.import(&[]).is_err_and(|refused| refused.contains(missing)), "its index is left");
+    assert!(kafka.import(&[]).is_err_and(|refused| refused.message().contains(missing)), "its index is left");
     fs::remove_file(kafka.path().join("orders-0/00000000000000000035.index")).expect("removed");
     let said = kafka.import(&[]).expect("compaction leaves gaps");
     assert!(!said.contains("lost: "), "{said}");
@@ -347,7 +351,7 @@ fn damaged_metadata_are_named_before_anything_is_copied() {
     file.extend([1; 100]);
     fs::write(&path, file).expect("written");
     let refused = kafka.import(&[]).expect_err("who knows what was there");
-    assert!(refused.contains(&format!("{METADATA}/{LOG}: corrupt at byte {end}: ")), "{refused}");
+    assert!(refused.message().contains(&format!("{METADATA}/{LOG}: corrupt at byte {end}: ")), "{refused}");
     let planned = kafka.import(&["--accept-loss", "--dry-run"]).expect("would import");
     assert!(!kafka.new_path().exists());
     let said = kafka.import(&["--accept-loss"]).expect("imports");
@@ -359,9 +363,9 @@ fn damaged_metadata_are_named_before_anything_is_copied() {
 fn without_kafkas_metadata_the_settings_must_be_given() {
     let kafka = Kafka::new();
     fs::remove_dir_all(kafka.path().join(METADATA)).expect("removed");
-    assert!(kafka.import(&[]).is_err_and(|e| e.contains("--topic-config retention.ms=-1")));
+    assert!(kafka.import(&[]).is_err_and(|e| e.message().contains("--topic-config retention.ms=-1")));
     let misspelt = kafka.import(&["--topic-config", "payment:retention.ms=5"]);
-    assert!(misspelt.is_err_and(|e| e.contains("payment:retention.ms: topic \"payment\" does not exist")));
+    assert!(misspelt.is_err_and(|e| e.message().contains("payment:retention.ms: topic \"payment\" does not exist")));
     assert!(!kafka.new_path().exists());
     for name in ["__consumer_offsets", "__canary"] {
         fs::create_dir(kafka.path().join(format!("{name}-0"))).expect("a directory");
@@ -392,10 +396,10 @@ fn one_of_several_directories_may_be_empty() {
         let words = flags.into_iter().chain([kafka.new_path()]).chain(directories.iter().cloned());
         run(&Line::try_parse_from(words).expect("valid flags").args)
     };
-    assert!(import(&both).is_err_and(|e| e.contains("second: expected a Kafka data directory")));
+    assert!(import(&both).is_err_and(|e| e.message().contains("second: expected a Kafka data directory")));
     // Old versions of Kafka do not write the id of the cluster.
     fs::write(both[1].join(META_PROPERTIES), "version=0\nbroker.id=3\n").expect("written");
-    assert!(import(&both[1..]).is_err_and(|e| e.contains("none of the directories contains a topic")));
+    assert!(import(&both[1..]).is_err_and(|e| e.message().contains("none of the directories contains a topic")));
     assert!(import(&both).expect("imports").starts_with("imported 2 topics with 2 partitions "));
 }
 
@@ -408,17 +412,21 @@ fn only_a_new_directory_outside_of_kafkas_is_taken() {
         run(&Line::try_parse_from(words).expect("valid flags").args)
     };
     for inside in [kafka.path(), kafka.path().join("new")] {
-        assert!(import(&inside).is_err_and(|e| e.contains("is inside Kafka's directory")), "{}", inside.display());
+        assert!(
+            import(&inside).is_err_and(|e| e.message().contains("is inside Kafka's directory")),
+            "{}",
+            inside.display()
+        );
     }
     fs::create_dir(kafka.new_path()).expect("a directory");
     fs::write(kafka.new_path().join("notes.txt"), "mine").expect("written");
-    assert!(import(&kafka.new_path()).is_err_and(|e| e.contains("found notes.txt in it")));
+    assert!(import(&kafka.new_path()).is_err_and(|e| e.message().contains("found notes.txt in it")));
     assert!(kafka.files() == before);
     fs::remove_file(kafka.new_path().join("notes.txt")).expect("removed");
     import(&kafka.new_path()).expect("an empty directory is as good as a new one");
     let words = ["import".into(), kafka.new_path().into_os_string(), "--to".into(), kafka.path().into_os_string()];
     let refused = run(&Line::try_parse_from(words).expect("valid flags").args).expect_err("not one of Kafka");
-    assert!(refused.contains("is a Coreline data directory"), "{refused}");
+    assert!(refused.message().contains("is a Coreline data directory"), "{refused}");
 }
 
 #[test]
@@ -429,7 +437,7 @@ fn the_log_directories_of_kafka_stay_apart() {
     fs::rename(kafka.path().join("payments-0"), second.join("payments-0")).expect("moved");
     let [from, to] = [&second, &new_second].map(|path| path.to_str().expect("text"));
     let inside = format!("{}/inside", kafka.new_path().display());
-    assert!(kafka.import(&[from, "--to", &inside]).is_err_and(|e| e.contains("is inside")));
+    assert!(kafka.import(&[from, "--to", &inside]).is_err_and(|e| e.message().contains("is inside")));
     kafka.import(&[from, "--to", to]).expect("imported");
     // As if the command was interrupted before its last step.
     fs::write(kafka.new_path().join(META_PROPERTIES), unfinished_import("some-cluster")).expect("written");

@@ -3,17 +3,17 @@
 
 use super::connection::connect_options;
 use super::java_exceptions::in_words;
-use super::{ToolResult, print};
+use super::{ToolResult, already_printed, print};
 use crate::acl::flags::{
     EntryFlags, ResourceFlags, check_excluded, check_flags, entries_by_resource, parse_principals, resources,
 };
-use crate::failure::Failure;
 use clap::Parser;
 use coreline_client::Admin;
 use coreline_client::acls::{Bindings, Entry, Resource};
 use coreline_client::in_words::printable;
 use coreline_client::quorum::connect_to_any;
 use coreline_connection::Client;
+use coreline_formats::{Error, ErrorKind, failure};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::io::BufRead;
@@ -54,16 +54,16 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(args: &Args) -> ToolResult {
-    execute(args).map_err(|failure| match failure {
-        Failure::Plain(why) => why,
-        Failure::Error(why) => {
-            print(&format!("Error while executing ACL command: {why}\n"));
-            String::new()
+    execute(args).map_err(|why| {
+        if why.kind() == ErrorKind::Usage {
+            return why;
         }
+        print(&format!("Error while executing ACL command: {why}\n"));
+        already_printed()
     })
 }
 
-fn execute(args: &Args) -> Result<(), Failure> {
+fn execute(args: &Args) -> ToolResult {
     check(args)?;
     let (brokers, controllers) = (args.bootstrap_server.as_deref(), args.bootstrap_controller.as_deref());
     let connect = || connect_to_any(brokers, controllers, &connect_options(args.command_config.as_deref())?);
@@ -74,13 +74,12 @@ fn execute(args: &Args) -> Result<(), Failure> {
     }
     let wanted = entries_by_resource(&args.resources, &args.entries, args.add)?;
     let mut client = connect()?;
-    let done = if args.add { add(&mut client, wanted) } else { remove(&mut client, wanted, args.force) };
-    Ok(done?)
+    if args.add { add(&mut client, wanted) } else { remove(&mut client, wanted, args.force) }
 }
 
 /// Checks which flags are used together.
-fn check(args: &Args) -> Result<(), Failure> {
-    let wrong = |why: &str| Err(Failure::Plain(why.to_owned()));
+fn check(args: &Args) -> ToolResult {
+    let wrong = |why: &str| Err(Error::usage(why));
     if args.bootstrap_server.is_none() && args.bootstrap_controller.is_none() {
         return wrong("One of --bootstrap-server or --bootstrap-controller must be specified");
     }
@@ -119,7 +118,7 @@ fn shown(found: &Bindings, principal: Option<&str>) -> String {
     out
 }
 
-fn add(client: &mut Client, wanted: Bindings) -> Result<(), String> {
+fn add(client: &mut Client, wanted: Bindings) -> Result<(), Error> {
     for (resource, entries) in wanted {
         let known = Admin::new(client)
             .describe_acls(&BTreeSet::from([resource.clone()]), in_words)?
@@ -137,7 +136,7 @@ fn add(client: &mut Client, wanted: Bindings) -> Result<(), String> {
     Ok(())
 }
 
-fn remove(client: &mut Client, wanted: Bindings, is_forced: bool) -> Result<(), String> {
+fn remove(client: &mut Client, wanted: Bindings, is_forced: bool) -> Result<(), Error> {
     for (resource, entries) in wanted {
         if is_forced || confirm(&question(&resource, &entries), &mut std::io::stdin().lock())? {
             Admin::new(client).delete_acls(&resource, &entries, in_words)?;
@@ -163,16 +162,16 @@ fn question(resource: &Resource, entries: &BTreeSet<Entry>) -> String {
 ///
 /// # Errors
 /// There is no answer. A script must not take the ACLs for removed then.
-fn confirm(question: &str, input: &mut impl BufRead) -> Result<bool, String> {
+fn confirm(question: &str, input: &mut impl BufRead) -> Result<bool, Error> {
     print(question);
     let mut answer = String::new();
     match input.read_line(&mut answer) {
         Ok(0) => {
             Err("no confirmation was received, so these ACLs are kept; use --force to remove ACLs without confirmation"
-                .to_owned())
+                .into())
         }
         Ok(_) => Ok(answer.trim().eq_ignore_ascii_case("y")),
-        Err(cause) => Err(format!("failed to read standard input: {cause}")),
+        Err(cause) => Err(failure!("failed to read standard input: {cause}")),
     }
 }
 
@@ -216,7 +215,10 @@ mod tests {
         for (answer, expected) in [("y\n", true), ("Y\r\n", true), ("yes\n", false), ("n\n", false), ("\n", false)] {
             assert_eq!(confirm("", &mut answer.as_bytes()), Ok(expected), "{answer:?}");
         }
-        assert!(confirm("", &mut "".as_bytes()).is_err_and(|why| why.contains("--force")), "a script must notice");
+        assert!(
+            confirm("", &mut "".as_bytes()).is_err_and(|why| why.message().contains("--force")),
+            "a script must notice"
+        );
     }
 
     fn args(line: &str) -> Args {
@@ -225,7 +227,7 @@ mod tests {
     }
 
     /// Returns the ACLs of a command, each as `resource name pattern: principal host operation permission`.
-    fn bindings(line: &str) -> Result<Vec<String>, Failure> {
+    fn bindings(line: &str) -> Result<Vec<String>, Error> {
         let args = args(line);
         check(&args)?;
         let mut found = Vec::new();
@@ -323,12 +325,14 @@ mod tests {
             ("--add --topic t --operation Fly --allow-principal User:a", "ResourceType TOPIC only supports operations"),
         ] {
             match bindings(line) {
-                Err(Failure::Plain(why)) => assert!(why.starts_with(expected), "{line}: {why}"),
+                Err(why) if why.kind() == ErrorKind::Usage => {
+                    assert!(why.message().starts_with(expected), "{line}: {why}")
+                }
                 other => panic!("{line}: {other:?}"),
             }
         }
         let alice = bindings("--add --topic t --allow-principal alice");
         let why = "expected a string in format principalType:principalName but got alice";
-        assert_eq!(alice, Err(Failure::Error(why.to_owned())));
+        assert_eq!(alice, Err(why.into()));
     }
 }

@@ -8,6 +8,7 @@ use coreline_client::nodes::Listing;
 use coreline_client::quorum::connect_to_any;
 use coreline_client::{Admin, check_code};
 use coreline_connection::{Client, ClientError};
+use coreline_formats::Error;
 use kafka_protocol::messages::DescribeClusterResponse;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use std::path::PathBuf;
@@ -60,12 +61,12 @@ struct Nodes {
 }
 
 impl Nodes {
-    fn connect(&self) -> Result<Client, String> {
+    fn connect(&self) -> Result<Client, Error> {
         let options = connect_options(self.command_config.as_deref())?;
         connect_to_any(self.bootstrap_server.as_deref(), self.bootstrap_controller.as_deref(), &options)
     }
 
-    fn describe(&self, with_fenced: bool) -> Result<DescribeClusterResponse, String> {
+    fn describe(&self, with_fenced: bool) -> Result<DescribeClusterResponse, Error> {
         let listing = match self.bootstrap_controller {
             Some(_) => Listing::Controllers,
             None if with_fenced => Listing::RegisteredBrokers,
@@ -99,7 +100,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
 fn unregister(nodes: &Nodes, id: i32) -> ToolResult {
     let response = match Admin::new(&mut nodes.connect()?).unregister_broker(id) {
         Err(ClientError::Version { theirs: None, .. }) => {
-            return Err("The target cluster does not support the broker unregistration API.".to_owned());
+            return Err("The target cluster does not support the broker unregistration API.".into());
         }
         response => response?,
     };

@@ -19,6 +19,7 @@ use coreline_client::settings::{Kind, is_set_on_entity};
 use coreline_client::topic_changes::Mode;
 use coreline_client::{Admin, error_message};
 use coreline_connection::{Client, ConnectOptions, host_port};
+use coreline_formats::{Error, failure};
 use entities::{EntityArgs, EntityType};
 use kafka_protocol::messages::ListGroupsRequest;
 use std::collections::{BTreeMap, BTreeSet};
@@ -135,7 +136,7 @@ fn own_node(
     options: &ConnectOptions,
     kind: Kind,
     name: &str,
-) -> Result<Option<Client>, String> {
+) -> Result<Option<Client>, Error> {
     if !matches!(kind, Kind::Broker | Kind::BrokerLogger) || name.is_empty() {
         return Ok(None);
     }
@@ -150,7 +151,7 @@ fn all_names(
     client: &mut Client,
     options: &ConnectOptions,
     kind: Kind,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, Error> {
     Ok(match kind {
         Kind::Topic => client.metadata(None)?.topics.into_keys().collect(),
         Kind::Broker | Kind::BrokerLogger => {
@@ -209,7 +210,7 @@ fn describe(client: &mut Client, kind: Kind, name: &str, all: bool) -> ToolResul
 
 /// Parses `k1=v1,k2=[v1,v2]`. Values with commas stand in brackets. The message has nothing of the list, which may have
 /// passwords.
-fn parse_list(list: &str) -> Result<BTreeMap<String, String>, String> {
+fn parse_list(list: &str) -> Result<BTreeMap<String, String>, Error> {
     let wrong = "requirement failed: Invalid entity config: all configs to be added must be in the format \"key=val\" \
                  or  \"key=[val1,val2]\" to group values which contain commas.";
     let mut found = BTreeMap::new();
@@ -221,7 +222,7 @@ fn parse_list(list: &str) -> Result<BTreeMap<String, String>, String> {
             None => after.find(',').map_or((after, ""), |at| after.split_at(at)),
         };
         if key.trim().is_empty() || key.contains(',') {
-            return Err(wrong.to_owned());
+            return Err(wrong.into());
         }
         found.insert(key.trim().to_owned(), value.trim().to_owned());
         rest = next.strip_prefix(',').unwrap_or(next).trim();
@@ -230,7 +231,7 @@ fn parse_list(list: &str) -> Result<BTreeMap<String, String>, String> {
 }
 
 /// Reads what to change.
-fn changes(args: &Args) -> Result<Changes, String> {
+fn changes(args: &Args) -> Result<Changes, Error> {
     let mut set = args.add_config_file.as_deref().map(read_properties).transpose()?.unwrap_or_default();
     set.extend(args.add_config.as_ref().map(|list| parse_list(&list.0)).transpose()?.unwrap_or_default());
     let is_key = |key: &str| key.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
@@ -238,12 +239,11 @@ fn changes(args: &Args) -> Result<Changes, String> {
         // A password without brackets may look like another key.
         let has_password = set.keys().any(|key| clients::scram_hash(key).is_some());
         let shown = if has_password { "values with commas stand in brackets" } else { wrong };
-        return Err(format!("Invalid character found for config key: {shown}"));
+        return Err(failure!("Invalid character found for config key: {shown}"));
     }
     if set.is_empty() && args.delete_config.is_empty() {
         return Err(
-            "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter"
-                .to_owned(),
+            "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter".into(),
         );
     }
     Ok(Changes { set, delete: args.delete_config.iter().map(|key| key.trim().to_owned()).collect() })
@@ -253,7 +253,10 @@ fn alter(client: &mut Client, Changes { set, delete }: &Changes, kind: Kind, nam
     let changes = set.iter().map(|(key, value)| (key.as_str(), Some(value.as_str())));
     let changes = changes.chain(delete.iter().map(|key| (key.as_str(), None)));
     if let Some(refused) = Admin::new(client).change_settings(kind, name, changes, Mode::Apply)? {
-        return Err(error_message(refused.error_code, refused.error_message.as_ref()));
+        return Err(Error::refused(
+            refused.error_code,
+            error_message(refused.error_code, refused.error_message.as_ref()),
+        ));
     }
     print_completed(plural(kind), name);
     Ok(())
@@ -306,8 +309,8 @@ mod tests {
         for wrong in
             ["SCRAM-SHA-256=password=a,hunter2", "SCRAM-SHA-256=[password=hunter2", "SCRAM-SHA-256=a,hunter!=2"]
         {
-            assert!(read(wrong).is_err_and(|error| !error.contains("hunter")), "{wrong}");
+            assert!(read(wrong).is_err_and(|error| !error.message().contains("hunter")), "{wrong}");
         }
-        assert!(read("a!=b").is_err_and(|error| error.ends_with("config key: a!")));
+        assert!(read("a!=b").is_err_and(|error| error.message().ends_with("config key: a!")));
     }
 }

@@ -5,6 +5,7 @@ use coreline_client::Admin;
 use coreline_client::nodes::Listing;
 use coreline_client::quorum::connect_to_any;
 use coreline_connection::{Client, ConnectOptions};
+use coreline_formats::Error;
 use kafka_protocol::messages::DescribeClusterResponse;
 use std::path::{Path, PathBuf};
 
@@ -21,12 +22,12 @@ pub(super) struct ConnectionArgs {
 
 impl ConnectionArgs {
     /// Returns the settings of all connections of the tool.
-    pub(super) fn options(&self) -> Result<ConnectOptions, String> {
+    pub(super) fn options(&self) -> Result<ConnectOptions, Error> {
         connect_options(self.command_config.as_deref())
     }
 
     /// Connects to the first broker that answers.
-    pub(super) fn connect(&self) -> Result<Client, String> {
+    pub(super) fn connect(&self) -> Result<Client, Error> {
         Ok(Client::connect(&self.bootstrap_server, self.options()?)?)
     }
 }
@@ -50,7 +51,7 @@ impl NodesArgs {
     }
 
     /// Connects to the first broker that answers, or to the active controller.
-    pub(super) fn connect(&self, options: &ConnectOptions) -> Result<Client, String> {
+    pub(super) fn connect(&self, options: &ConnectOptions) -> Result<Client, Error> {
         // Not by clap: for it, the variable would be a flag, beside which there may be no controllers.
         let usual = std::env::var("CORELINE_BOOTSTRAP_SERVER").ok().or_else(servers_of_file);
         let brokers = self.bootstrap_server.as_deref().or(usual.as_deref());
@@ -58,7 +59,7 @@ impl NodesArgs {
     }
 
     /// Asks for the nodes of the cluster: the brokers, or the controllers.
-    pub(super) fn describe_cluster(&self, client: &mut Client) -> Result<DescribeClusterResponse, String> {
+    pub(super) fn describe_cluster(&self, client: &mut Client) -> Result<DescribeClusterResponse, Error> {
         if self.are_controllers() {
             return Admin::new(client).describe_nodes(Listing::Controllers);
         }
@@ -67,6 +68,6 @@ impl NodesArgs {
 }
 
 /// Returns the settings of all connections of a tool with this `--command-config`.
-pub(super) fn connect_options(command_config: Option<&Path>) -> Result<ConnectOptions, String> {
+pub(super) fn connect_options(command_config: Option<&Path>) -> Result<ConnectOptions, Error> {
     options_of_file(command_config, super::TIMEOUT.into())
 }

@@ -6,10 +6,10 @@ use super::consumer_config::ConsumerConfig;
 use crate::client_config::ClientConfig;
 use crate::record_printer::Source;
 use clap::Parser;
-use coreline_client::Trouble;
 use coreline_client::leaders::Leaders;
 use coreline_client::record_reader::{IsolationLevel, Reader, Start};
 use coreline_connection::OffsetSpec;
+use coreline_formats::{Error, failure};
 use std::path::PathBuf;
 
 /// Print the records of a topic.
@@ -74,21 +74,21 @@ pub(super) fn run(args: &Args) -> ToolResult {
     })
 }
 
-fn group(args: &Args) -> Result<Option<String>, String> {
+fn group(args: &Args) -> Result<Option<String>, Error> {
     let group = named_group(args.group.as_ref(), args.command_config.as_deref(), &args.command_property)?;
     if group.is_some() && args.partition.is_some() {
-        return Err("Options group and partition cannot be specified together.".to_owned());
+        return Err("Options group and partition cannot be specified together.".into());
     }
     Ok(group)
 }
 
 /// Returns the settings of the consumer. A flag takes precedence over a property, and a property over the flag's
 /// default.
-fn consumer_config(args: &Args) -> Result<ConsumerConfig, String> {
+fn consumer_config(args: &Args) -> Result<ConsumerConfig, Error> {
     let config = ClientConfig::read(args.command_config.as_deref(), &args.command_property)?;
     let reset = config.get("auto.offset.reset").unwrap_or("earliest");
     if args.from_beginning && reset != "earliest" {
-        return Err(format!(
+        return Err(failure!(
             "Can't simultaneously specify --from-beginning and 'auto.offset.reset={reset}', please remove one option"
         ));
     }
@@ -98,13 +98,13 @@ fn consumer_config(args: &Args) -> Result<ConsumerConfig, String> {
     Ok(config)
 }
 
-fn start(args: &Args, otherwise: OffsetSpec) -> Result<Start, String> {
+fn start(args: &Args, otherwise: OffsetSpec) -> Result<Start, Error> {
     let Some(text) = &args.offset else { return Ok(Start::Spec(otherwise)) };
     match text.to_lowercase().as_str() {
         "earliest" => Ok(Start::Spec(OffsetSpec::Earliest)),
         "latest" => Ok(Start::Spec(OffsetSpec::Latest)),
         _ => text.parse().ok().filter(|offset| *offset >= 0).map(Start::Offset).ok_or_else(|| {
-            format!(
+            failure!(
                 "The provided offset value '{text}' is incorrect. Valid values are 'earliest', 'latest', or a \
                  non-negative long."
             )
@@ -112,19 +112,19 @@ fn start(args: &Args, otherwise: OffsetSpec) -> Result<Start, String> {
     }
 }
 
-fn join(args: &Args, config: &ConsumerConfig, group: &str) -> Result<Source, String> {
+fn join(args: &Args, config: &ConsumerConfig, group: &str) -> Result<Source, Error> {
     let mut leaders = Leaders::connect(&args.bootstrap_server, &config.connection)?;
     let topics = config.topics(&mut leaders, args.topic.as_deref(), args.include.as_deref())?;
     config.join(&args.bootstrap_server, leaders, topics, group).map(|reader| Source::Group(Box::new(reader)))
 }
 
 /// Reads all partitions of the topics, or one partition, without a group.
-fn read_partitions(args: &Args, config: &ConsumerConfig, start: Start) -> Result<Source, String> {
+fn read_partitions(args: &Args, config: &ConsumerConfig, start: Start) -> Result<Source, Error> {
     let mut leaders = Leaders::connect(&args.bootstrap_server, &config.connection)?;
     if let (Some(topic), Some(partition)) = (&args.topic, args.partition) {
         let count = leaders.wait_for(topic)?;
         if !(0..count).contains(&partition) {
-            return Err(format!("partition {partition}: {topic} has partitions 0 to {}", count - 1));
+            return Err(failure!("partition {partition}: {topic} has partitions 0 to {}", count - 1));
         }
         let mut reader = Reader::new(leaders, config.read_options());
         reader.assign(vec![(topic.clone(), partition)], start);
@@ -132,7 +132,7 @@ fn read_partitions(args: &Args, config: &ConsumerConfig, start: Start) -> Result
     }
     let topics = config.topics(&mut leaders, args.topic.as_deref(), args.include.as_deref())?;
     let partitions = match leaders.partitions(&topics) {
-        Err(Trouble::Passing(why)) => {
+        Err(why) if why.is_transient() => {
             tracing::warn!("{why}; waiting for the topic");
             Vec::new()
         }
@@ -170,7 +170,7 @@ mod tests {
         assert_eq!(start("--partition 0 --offset 12"), Ok(Start::Offset(12)));
         assert!(start("--partition 0 --offset soon").is_err());
         let error = start("--from-beginning --command-property auto.offset.reset=latest").expect_err("both");
-        assert!(error.contains("'auto.offset.reset=latest'"), "{error}");
+        assert!(error.message().contains("'auto.offset.reset=latest'"), "{error}");
     }
 
     #[test]
@@ -188,7 +188,7 @@ mod tests {
         assert_eq!(group(&args("")), Ok(None));
         assert_eq!(group(&args("--group g --command-property group.id=g")), Ok(Some("g".to_owned())));
         let error = group(&args("--group g --command-property group.id=h")).expect_err("two groups");
-        assert!(error.ends_with("Detected group ids: 'g', 'h'"), "{error}");
+        assert!(error.message().ends_with("Detected group ids: 'g', 'h'"), "{error}");
         assert!(group(&args("--partition 0 --command-property group.id=h")).is_err());
     }
 
@@ -212,6 +212,6 @@ mod tests {
         assert!(shown.contains("key: true") && shown.contains("key_separator: \",\""), "{shown}");
         let error =
             args("--value-deserializer Avro --property value.deserializer=StringDeserializer").output.formatter();
-        assert!(error.expect_err("the flag counts").contains("Avro"));
+        assert!(error.expect_err("the flag counts").message().contains("Avro"));
     }
 }

@@ -6,6 +6,7 @@ use crate::client_config::{ClientConfig, read_settings};
 use crate::record_printer::{Limits, Source, Stop, print_records};
 use crate::terminal::note;
 use coreline_client::fetched_records::{Fetched, Record};
+use coreline_formats::{Error, failure};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -44,7 +45,7 @@ pub(super) struct Output {
 }
 
 impl Output {
-    pub(super) fn formatter(&self) -> Result<Formatter, String> {
+    pub(super) fn formatter(&self) -> Result<Formatter, Error> {
         let file = self.formatter_config.as_deref();
         let mut properties = read_settings(file, "--formatter-property", &self.formatter_property)?;
         let flags = [("key.deserializer", &self.key_deserializer), ("value.deserializer", &self.value_deserializer)];
@@ -56,7 +57,7 @@ impl Output {
     /// go on after a record that the formatter cannot process.
     pub(super) fn consume(
         &self,
-        open: impl FnOnce() -> Result<Source, String>,
+        open: impl FnOnce() -> Result<Source, Error>,
         mut on_invalid: impl FnMut(&Fetched, &Record, io::Error) -> io::Result<()>,
     ) -> ToolResult {
         let (formatter, stop, mut count) = (self.formatter()?, Stop::on_signals_and_closed_output()?, 0);
@@ -84,14 +85,14 @@ pub(super) fn named_group(
     flag: Option<&String>,
     file: Option<&Path>,
     properties: &[String],
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, Error> {
     let of_file = ClientConfig::read(file, &[])?.take("group.id");
     let of_property = ClientConfig::read(None, properties)?.take("group.id");
     let mut given: Vec<String> = [flag.cloned(), of_file, of_property].into_iter().flatten().collect();
     given.sort();
     given.dedup();
     if given.len() > 1 {
-        return Err(format!(
+        return Err(failure!(
             "The group ids provided in different places (directly using '--group', via '--command-property', or via \
              '--command-config') do not match. Detected group ids: '{}'",
             given.join("', '")

@@ -1,6 +1,6 @@
 //! `kafka-console-producer`: sends lines of standard input to a topic.
 
-use super::{TIMEOUT, ToolResult};
+use super::{TIMEOUT, ToolResult, already_printed};
 use crate::client_config::{ClientConfig, Part, read_settings};
 use crate::line_sender::{send_lines, split_once};
 use crate::produce::{acks, codec};
@@ -10,6 +10,7 @@ use clap::Parser;
 use coreline_client::now_ms;
 use coreline_client::record_sender::{BUFFER_BYTES, SendOptions, Sender};
 use coreline_connection::{ConnectOptions, NewRecord};
+use coreline_formats::{Error, failure};
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
@@ -120,7 +121,7 @@ impl UnusedArgs {
 
 pub(super) fn run(args: &Args) -> ToolResult {
     if args.line_reader.rsplit('.').next() != Some("LineMessageReader") {
-        return Err(format!("line reader {} is not supported: expected LineMessageReader", args.line_reader));
+        return Err(failure!("line reader {} is not supported: expected LineMessageReader", args.line_reader));
     }
     let settings = read_settings(args.reader_config.as_deref(), "--reader-property", &args.reader_property)?;
     let lines = LineReader::new(&settings)?;
@@ -137,12 +138,12 @@ pub(super) fn run(args: &Args) -> ToolResult {
     let parse = |number, line: &[u8]| Ok(Some((None, lines.record(number, line)?)));
     send_lines(&mut sender, linger, LoneCr::EndsLine, parse, prompt)?;
     // Each refused record has its own message.
-    if sender.refused > 0 { Err(String::new()) } else { Ok(()) }
+    if sender.refused > 0 { Err(already_printed()) } else { Ok(()) }
 }
 
 /// Returns the settings of the sender, and how long a record waits for its batch to fill. As in Kafka's tool, a flag
 /// takes precedence over a property, and a property over the flag's default.
-fn options(args: &Args) -> Result<(SendOptions, Duration), String> {
+fn options(args: &Args) -> Result<(SendOptions, Duration), Error> {
     let mut config = ClientConfig::read(args.command_config.as_deref(), &args.command_property)?;
     let client_id = "console-producer".to_owned();
     let mut connection = config.connection(ConnectOptions { client_id, ..TIMEOUT.into() })?;
@@ -192,10 +193,10 @@ struct LineReader {
 }
 
 impl LineReader {
-    fn new(given: &BTreeMap<String, String>) -> Result<Self, String> {
+    fn new(given: &BTreeMap<String, String>) -> Result<Self, Error> {
         if let Some(name) = given.keys().find(|name| !READER_PROPERTIES.contains(&name.as_str())) {
             let known = READER_PROPERTIES.join(", ");
-            return Err(format!("--reader-property: {name} is not supported; expected one of: {known}"));
+            return Err(failure!("--reader-property: {name} is not supported; expected one of: {known}"));
         }
         let flag = |name: &str| given.get(name).is_some_and(|v| v.trim().eq_ignore_ascii_case("true"));
         let text = |name: &str, default: &str| given.get(name).map_or(default, String::as_str).to_owned();
@@ -220,7 +221,7 @@ impl LineReader {
             ("null.marker", "headers.key.separator", is_null(&lines.headers_key_separator)),
         ];
         match pairs.iter().find(|(_, _, same)| *same) {
-            Some((a, b, _)) => Err(format!("{a} and {b} may not be equal")),
+            Some((a, b, _)) => Err(failure!("{a} and {b} may not be equal")),
             None => Ok(lines),
         }
     }
@@ -236,8 +237,8 @@ impl LineReader {
         &self,
         rest: &'a [u8],
         separator: &str,
-        missing: impl Fn() -> String,
-    ) -> Result<(Option<&'a [u8]>, &'a [u8]), String> {
+        missing: impl Fn() -> Error,
+    ) -> Result<(Option<&'a [u8]>, &'a [u8]), Error> {
         match split_once(rest, separator.as_bytes()) {
             Some((part, rest)) => Ok((Some(part), rest)),
             None if self.ignore_error => Ok((None, rest)),
@@ -245,18 +246,18 @@ impl LineReader {
         }
     }
 
-    fn record(&self, number: u64, line: &[u8]) -> Result<NewRecord, String> {
+    fn record(&self, number: u64, line: &[u8]) -> Result<NewRecord, Error> {
         let shown = || String::from_utf8_lossy(line).into_owned();
         let (mut headers, mut key, mut rest) = (Vec::new(), None, line);
         if self.parse_headers {
-            let missing = || format!("No headers delimiter found on line number {number}: '{}'", shown());
+            let missing = || failure!("No headers delimiter found on line number {number}: '{}'", shown());
             let part;
             (part, rest) = self.part(rest, &self.headers_delimiter, missing)?;
             let part = part.and_then(|part| self.bytes(part));
             headers = self.headers(number, &part.unwrap_or_default())?;
         }
         if self.parse_key {
-            let missing = || format!("No key separator found on line number {number}: '{}'", shown());
+            let missing = || failure!("No key separator found on line number {number}: '{}'", shown());
             let part;
             (part, rest) = self.part(rest, &self.key_separator, missing)?;
             key = part.and_then(|part| self.bytes(part));
@@ -264,19 +265,19 @@ impl LineReader {
         Ok(NewRecord { key, value: self.bytes(rest), headers, timestamp_ms: now_ms() })
     }
 
-    fn headers(&self, number: u64, text: &[u8]) -> Result<Vec<(String, Option<Bytes>)>, String> {
+    fn headers(&self, number: u64, text: &[u8]) -> Result<Vec<(String, Option<Bytes>)>, Error> {
         let text = String::from_utf8_lossy(text);
         let mut found = Vec::new();
         for pair in text.split(self.headers_separator.as_str()).filter(|pair| !pair.is_empty()) {
             match pair.split_once(self.headers_key_separator.as_str()) {
                 Some((name, _)) if self.null_marker.as_deref() == Some(name) => {
-                    return Err(format!(
+                    return Err(failure!(
                         "Header keys should not be equal to the null marker '{name}' as they can't be null"
                     ));
                 }
                 Some((name, value)) => found.push((name.to_owned(), self.bytes(value.as_bytes()))),
                 None if self.ignore_error => found.push((pair.to_owned(), None)),
-                None => return Err(format!("No header key separator found in pair '{pair}' on line number {number}")),
+                None => return Err(failure!("No header key separator found in pair '{pair}' on line number {number}")),
             }
         }
         Ok(found)
@@ -292,7 +293,7 @@ mod tests {
         new_reader(settings).expect("valid")
     }
 
-    fn new_reader(settings: &[&str]) -> Result<LineReader, String> {
+    fn new_reader(settings: &[&str]) -> Result<LineReader, Error> {
         let pairs = settings.iter().map(|setting| setting.split_once('=').expect("name=value"));
         LineReader::new(&pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     }
@@ -304,13 +305,13 @@ mod tests {
         assert_eq!(record.headers, [("a".to_owned(), Some("1".into())), ("b".to_owned(), None)]);
         assert_eq!((record.key.as_deref(), record.value), (Some(&b"k"[..]), None));
         let error = lines.record(7, b"a:1").expect_err("no delimiter");
-        assert_eq!(error, "No headers delimiter found on line number 7: 'a:1'");
+        assert_eq!(error.message(), "No headers delimiter found on line number 7: 'a:1'");
     }
 
     #[test]
     fn a_line_without_a_key_is_an_error_unless_ignored() {
         let error = reader(&["parse.key=true"]).record(1, b"nokey").expect_err("no separator");
-        assert_eq!(error, "No key separator found on line number 1: 'nokey'");
+        assert_eq!(error.message(), "No key separator found on line number 1: 'nokey'");
         let record = reader(&["parse.key=true", "ignore.error=true"]).record(1, b"nokey").expect("ignored");
         assert_eq!((record.key, record.value.as_deref()), (None, Some(&b"nokey"[..])));
     }
@@ -321,8 +322,8 @@ mod tests {
         assert_eq!(record.key.as_deref(), Some(&b"k"[..]));
         assert!(new_reader(&["headers.separator=:"]).is_err());
         let error = new_reader(&["key.separator=|", "null.marker=|"]).expect_err("the same");
-        assert_eq!(error, "null.marker and key.separator may not be equal");
-        assert!(new_reader(&["parse.keys=true"]).expect_err("unknown").contains("parse.keys"));
+        assert_eq!(error.message(), "null.marker and key.separator may not be equal");
+        assert!(new_reader(&["parse.keys=true"]).expect_err("unknown").message().contains("parse.keys"));
     }
 
     fn found(line: &str) -> (SendOptions, Duration) {

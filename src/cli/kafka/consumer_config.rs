@@ -10,6 +10,7 @@ use coreline_client::groups::Groups;
 use coreline_client::leaders::{Leaders, Topics};
 use coreline_client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader};
 use coreline_connection::{ConnectOptions, OffsetSpec};
+use coreline_formats::{Error, failure};
 use std::time::Duration;
 
 #[derive(Clone, Debug)]
@@ -30,7 +31,7 @@ pub(super) struct ConsumerConfig {
 impl ConsumerConfig {
     /// Takes the settings from `config`. Names those that it does not know in a warning. `client_id` and `otherwise`
     /// are the tool's defaults.
-    pub(super) fn new(mut config: ClientConfig, client_id: &str, otherwise: OffsetSpec) -> Result<Self, String> {
+    pub(super) fn new(mut config: ClientConfig, client_id: &str, otherwise: OffsetSpec) -> Result<Self, Error> {
         // The tools find the group themselves.
         config.take("group.id");
         let client_id = client_id.to_owned();
@@ -68,7 +69,7 @@ impl ConsumerConfig {
         leaders: Leaders,
         topics: Topics,
         group: &str,
-    ) -> Result<GroupReader, String> {
+    ) -> Result<GroupReader, Error> {
         let response_timeout = self.connection.response_timeout.max(RESPONSE_TIMEOUT);
         let groups = Groups::connect(servers, ConnectOptions { response_timeout, ..self.connection.clone() })?;
         let member = GroupMember::new(groups, group, self.session_timeout_ms);
@@ -83,11 +84,11 @@ impl ConsumerConfig {
         leaders: &mut Leaders,
         topic: Option<&str>,
         include: Option<&str>,
-    ) -> Result<Topics, String> {
+    ) -> Result<Topics, Error> {
         if topic.is_none() && !self.excludes_internal {
             let why =
                 "exclude.internal.topics=false would change the result, but --include never matches internal topics";
-            return Err(format!("{why}: name one with --topic, or remove that setting"));
+            return Err(failure!("{why}: name one with --topic, or remove that setting"));
         }
         let Some(topic) = topic else { return Topics::matching(include.unwrap_or_default()) };
         if self.creates_topic {
@@ -102,7 +103,7 @@ mod tests {
     use super::*;
     use coreline_client::now_ms;
 
-    fn config(properties: &str) -> Result<ConsumerConfig, String> {
+    fn config(properties: &str) -> Result<ConsumerConfig, Error> {
         let flags: Vec<String> = properties.split(' ').filter(|p| !p.is_empty()).map(str::to_owned).collect();
         ConsumerConfig::new(ClientConfig::read(None, &flags)?, "me", OffsetSpec::Latest)
     }
@@ -136,7 +137,7 @@ mod tests {
             "interceptor.classes=a.B",
         ] {
             let key = wrong.split('=').next().expect("a key");
-            assert!(config(wrong).expect_err("wrong").contains(key), "{wrong}");
+            assert!(config(wrong).expect_err("wrong").message().contains(key), "{wrong}");
         }
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! After an error the exit code is 1; that of Kafka's tool is always 0.
 
-use super::group_tools::{connect, delete_each, print_deleted, refuse_active, report};
-use super::{ToolResult, print};
+use super::group_tools::{connect, delete_each, delete_group, print_deleted, refuse_active, report};
+use super::{ToolResult, already_printed, print};
 use crate::group::describe::{self, NAME, Section};
 use crate::group::new_offsets::{self, Scope};
 use crate::table::{Layout, fixed, lines};
@@ -13,6 +13,7 @@ use coreline_client::error_name;
 use coreline_client::groups::{Groups, Listed, TopicPartition, capitalised, named_partitions};
 use coreline_client::in_words::printable;
 use coreline_client::offset_reset::state_with_members;
+use coreline_formats::Error;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -124,9 +125,9 @@ fn execute(args: &Args) -> ToolResult {
     if args.describe {
         print_descriptions(&mut groups, args, &names).map_err(failed)
     } else if args.delete {
-        print_deleted("consumer", delete_each(&names, |name| Ok(groups.delete(name)?.map_err(error_name)))?)
+        print_deleted("consumer", delete_each(&names, |name| delete_group(&mut groups, name))?)
     } else if args.delete_offsets {
-        let [group] = &names[..] else { return Err("--delete-offsets takes one --group".to_owned()) };
+        let [group] = &names[..] else { return Err("--delete-offsets takes one --group".into()) };
         let named = named_partitions(&mut groups, &args.topic)?;
         delete_offsets(&mut groups, group, named)
     } else {
@@ -134,8 +135,8 @@ fn execute(args: &Args) -> ToolResult {
     }
 }
 
-fn failed(why: impl Into<String>) -> String {
-    format!("Executing consumer group command failed due to {}", printable(&why.into()))
+fn failed(error: Error) -> Error {
+    error.reworded(|why| format!("Executing consumer group command failed due to {}", printable(why)))
 }
 
 fn validate_regex_text(regex: &str) -> String {
@@ -151,13 +152,13 @@ fn validate_regex_text(regex: &str) -> String {
 }
 
 /// Returns the groups that `--group` or `--all-groups` selects.
-fn named(groups: &mut Groups, args: &Args) -> Result<Vec<String>, String> {
+fn named(groups: &mut Groups, args: &Args) -> Result<Vec<String>, Error> {
     if args.all_groups {
         let all = groups.list(&[], &[])?.into_iter();
         return Ok(all.filter(Listed::is_of_consumers).map(|g| g.group).collect());
     }
     if args.group.is_empty() {
-        return Err("this command takes one of these options: --all-groups, --group".to_owned());
+        return Err("this command takes one of these options: --all-groups, --group".into());
     }
     let mut names = args.group.clone();
     names.sort();
@@ -197,7 +198,7 @@ pub(super) fn delete_offsets(
     }
     let (out, is_done) = deleted_offsets(group, &codes, &unknown);
     print(&out);
-    if is_done { Ok(()) } else { Err(String::new()) }
+    if is_done { Ok(()) } else { Err(already_printed()) }
 }
 
 /// Returns what became of the offsets, by Kafka's error code for each partition and the topics that do not exist, and

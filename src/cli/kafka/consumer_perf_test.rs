@@ -10,6 +10,7 @@ use coreline_client::group_reader::GroupReader;
 use coreline_client::leaders::Leaders;
 use coreline_client::now_ms;
 use coreline_connection::OffsetSpec;
+use coreline_formats::{Error, failure};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
 use std::path::PathBuf;
@@ -142,9 +143,10 @@ fn local_time(ms: i64) -> ZonedDateTime {
 }
 
 pub(super) fn run(args: &Args) -> ToolResult {
-    let dates = DateFormat::parse(&args.date_format).map_err(|e| format!("--date-format {e}"))?;
+    let dates =
+        DateFormat::parse(&args.date_format).map_err(|error| error.reworded(|why| format!("--date-format {why}")))?;
     if args.reporting_interval == 0 {
-        return Err("Reporting interval must be greater than 0.".to_owned());
+        return Err("Reporting interval must be greater than 0.".into());
     }
     if args.print_metrics {
         tracing::warn!("--print-metrics: this tool has no metrics besides those in the table");
@@ -168,11 +170,11 @@ pub(super) fn run(args: &Args) -> ToolResult {
 }
 
 /// Returns a member of the group that has not joined yet.
-fn join(args: &Args) -> Result<GroupReader, String> {
+fn join(args: &Args) -> Result<GroupReader, Error> {
     let config = ClientConfig::read(args.command_config.as_deref(), &args.command_property)?;
     // The tool would commit for that group, which may be that of an application.
     if let Some(group) = config.get("group.id").filter(|_| args.group.is_none()) {
-        return Err(format!("the client settings have group.id={group}: name the group of this test with --group"));
+        return Err(failure!("the client settings have group.id={group}: name the group of this test with --group"));
     }
     let mut config = ConsumerConfig::new(config, "perf-consumer-client", OffsetSpec::Earliest)?;
     if args.from_latest {
@@ -187,7 +189,7 @@ fn join(args: &Args) -> Result<GroupReader, String> {
 }
 
 /// Reads the records. Prints the lines of `--show-detailed-stats`.
-fn read(args: &Args, reader: &mut GroupReader, started: i64, dates: &DateFormat) -> Result<Progress, String> {
+fn read(args: &Args, reader: &mut GroupReader, started: i64, dates: &DateFormat) -> Result<Progress, Error> {
     let timeout = Duration::from_millis(args.timeout);
     let interval = i64::try_from(args.reporting_interval).unwrap_or(i64::MAX);
     let (mut read, mut reported, mut last) = (Progress::default(), Progress::default(), Instant::now());

@@ -1,5 +1,6 @@
 //! Dates in the patterns of Java's `SimpleDateFormat`, as `kafka-consumer-perf-test` prints them.
 
+use coreline_formats::{Error, failure};
 use jiff::ZonedDateTime;
 
 /// A part of a pattern.
@@ -15,7 +16,7 @@ pub(super) struct DateFormat(Vec<Part>);
 
 impl DateFormat {
     /// Parses a pattern. Letters that are not in quotes are fields.
-    pub(super) fn parse(pattern: &str) -> Result<Self, String> {
+    pub(super) fn parse(pattern: &str) -> Result<Self, Error> {
         let (mut parts, mut is_quoted) = (Vec::new(), false);
         let mut chars = pattern.chars().peekable();
         while let Some(c) = chars.next() {
@@ -32,12 +33,12 @@ impl DateFormat {
                     }
                 }
                 _ if !is_quoted && c.is_ascii_alphabetic() => {
-                    return Err(format!("{pattern}: the letter {c} is not supported; put text in single quotes"));
+                    return Err(failure!("{pattern}: the letter {c} is not supported; put text in single quotes"));
                 }
                 _ => push_text(&mut parts, c),
             }
         }
-        if is_quoted { Err(format!("{pattern}: expected a quote at the end of the text")) } else { Ok(Self(parts)) }
+        if is_quoted { Err(failure!("{pattern}: expected a quote at the end of the text")) } else { Ok(Self(parts)) }
     }
 
     pub(super) fn format(&self, time: &ZonedDateTime) -> String {
@@ -100,7 +101,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn format(pattern: &str) -> Result<String, String> {
+    fn format(pattern: &str) -> Result<String, Error> {
         let time: ZonedDateTime = "2026-03-05T00:07:09.042+02:00[+02:00]".parse().expect("a time");
         DateFormat::parse(pattern).map(|format| format.format(&time))
     }
@@ -120,7 +121,7 @@ mod tests {
             assert_eq!(format(pattern).as_deref(), Ok(expected));
         }
         assert_eq!(format(&"X".repeat(3)).as_deref(), Ok("+02:00"));
-        assert!(format("yyyy ww").expect_err("weeks").contains("letter w"));
+        assert!(format("yyyy ww").expect_err("weeks").message().contains("letter w"));
         assert!(format("HH 'h").is_err());
     }
 

@@ -11,6 +11,7 @@ use clap::Parser;
 use coreline_client::Admin;
 use coreline_client::tokens::Token;
 use coreline_connection::Client;
+use coreline_formats::{Error, failure};
 use coreline_security::Principal;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -82,7 +83,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
 /// Checks which flags are used together. The messages are Kafka's.
 fn check(args: &Args) -> ToolResult {
     if [args.create, args.renew, args.expire, args.describe].iter().filter(|is_set| **is_set).count() != 1 {
-        return Err("Command must include exactly one action: --create, --renew, --expire or --describe".to_owned());
+        return Err("Command must include exactly one action: --create, --renew, --expire or --describe".into());
     }
     let flags = [
         ("command-config", args.connection.command_config.is_some()),
@@ -105,18 +106,18 @@ fn check(args: &Args) -> ToolResult {
         ("describe", &[], &["renew-time-period", "max-life-time-period", "hmac", "expiry-time-period"])
     };
     if let Some(missing) = ["command-config"].iter().chain(required).find(|flag| !has(flag)) {
-        return Err(format!("Missing required argument \"[{missing}]\""));
+        return Err(failure!("Missing required argument \"[{missing}]\""));
     }
     match excluded.iter().find(has) {
-        Some(wrong) => Err(format!("Option \"[{action}]\" can't be used with option \"[{wrong}]\"")),
+        Some(wrong) => Err(failure!("Option \"[{action}]\" can't be used with option \"[{wrong}]\"")),
         None => Ok(()),
     }
 }
 
-fn parse_principals(texts: &[String]) -> Result<Vec<Principal>, String> {
+fn parse_principals(texts: &[String]) -> Result<Vec<Principal>, Error> {
     let parse = |text: &String| {
         Principal::parse(text.trim())
-            .ok_or_else(|| format!("expected a string in format principalType:principalName but got {}", text.trim()))
+            .ok_or_else(|| failure!("expected a string in format principalType:principalName but got {}", text.trim()))
     };
     texts.iter().map(parse).collect()
 }
@@ -216,7 +217,7 @@ mod tests {
             ),
         ] {
             let why = checked(line).expect_err(expected);
-            assert!(why.starts_with(expected), "{line}: {why}");
+            assert!(why.message().starts_with(expected), "{line}: {why}");
         }
     }
 

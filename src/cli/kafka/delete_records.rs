@@ -10,6 +10,7 @@ use coreline_client::topic_changes::FirstOffsets;
 use coreline_client::{Admin, repeated};
 use coreline_connection::{Client, ConnectOptions};
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::{Error, failure};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -34,7 +35,7 @@ type Outcomes = BTreeMap<(String, i32), Result<i64, i16>>;
 
 pub(super) fn run(args: &Args) -> ToolResult {
     let path = &args.offset_json_file;
-    let json = read_file(path).map_err(|why| format!("Unable to read file {why}"))?;
+    let json = read_file(path).map_err(|error| error.reworded(|why| format!("Unable to read file {why}")))?;
     let wanted = parse(&json)?;
     let options = args.connection.options()?;
     let mut client = Client::connect(&args.connection.bootstrap_server, &options)?;
@@ -66,11 +67,11 @@ fn exception(code: i16) -> String {
     format!("{}: {message}", class_name(known))
 }
 
-fn parse(json: &str) -> Result<Vec<Wanted>, String> {
-    let root: Value = serde_json::from_str(json).map_err(|_| "The input string is not a valid JSON".to_owned())?;
+fn parse(json: &str) -> Result<Vec<Wanted>, Error> {
+    let root: Value = serde_json::from_str(json).map_err(|_| failure!("The input string is not a valid JSON"))?;
     match root.get("version").map(|v| (v, v.as_i64())) {
         None | Some((_, Some(1))) => {}
-        Some((version, _)) => return Err(format!("Not supported version field value {version}")),
+        Some((version, _)) => return Err(failure!("Not supported version field value {version}")),
     }
     let partitions = root.get("partitions").and_then(Value::as_array).ok_or("Missing partitions field")?;
     let one = |entry: &Value| {
@@ -79,19 +80,19 @@ fn parse(json: &str) -> Result<Vec<Wanted>, String> {
         let topic = entry.get("topic").and_then(Value::as_str).map(str::to_owned);
         let wanted = topic.zip(index).zip(number("offset"));
         let ((topic, index), offset) =
-            wanted.ok_or_else(|| format!("{entry}: expected \"topic\", \"partition\" and \"offset\""))?;
+            wanted.ok_or_else(|| failure!("{entry}: expected \"topic\", \"partition\" and \"offset\""))?;
         Ok((topic, index, offset))
     };
-    let wanted = partitions.iter().map(one).collect::<Result<Vec<Wanted>, String>>()?;
+    let wanted = partitions.iter().map(one).collect::<Result<Vec<Wanted>, Error>>()?;
     let twice = repeated(wanted.iter().map(|(topic, index, _)| format!("{topic}-{index}")));
     if twice.is_empty() {
         return Ok(wanted);
     }
-    Err(format!("Offset json file contains duplicate topic partitions: {}", twice.join(",")))
+    Err(failure!("Offset json file contains duplicate topic partitions: {}", twice.join(",")))
 }
 
 /// Sends DeleteRecords to the leaders. The result leaves out partitions without a leader.
-fn delete(client: &mut Client, options: &ConnectOptions, wanted: &[Wanted]) -> Result<Outcomes, String> {
+fn delete(client: &mut Client, options: &ConnectOptions, wanted: &[Wanted]) -> Result<Outcomes, Error> {
     let cluster = client.metadata(None)?;
     let mut by_leader: BTreeMap<String, FirstOffsets<'_>> = BTreeMap::new();
     for (topic, index, offset) in wanted {
@@ -144,9 +145,11 @@ mod tests {
             ),
         ];
         for (json, problem) in table {
-            assert_eq!(parse(json).expect_err("refused"), problem);
+            assert_eq!(parse(json).expect_err("refused").message(), problem);
         }
-        assert!(parse(r#"{"partitions": [{"topic": "a", "partition": 0}]}"#).is_err_and(|e| e.contains("offset")));
+        assert!(
+            parse(r#"{"partitions": [{"topic": "a", "partition": 0}]}"#).is_err_and(|e| e.message().contains("offset"))
+        );
     }
 
     #[test]

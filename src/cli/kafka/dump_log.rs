@@ -49,7 +49,7 @@ impl UnsupportedArgs {
             (self.share_group_state_decoder, "--share-group-state-decoder is not supported"),
         ];
         match refusals.iter().find(|(is_given, _)| *is_given) {
-            Some((_, why)) => Err((*why).to_owned()),
+            Some((_, why)) => Err((*why).into()),
             None => Ok(()),
         }
     }
@@ -91,8 +91,8 @@ mod tests {
     fn missing_files_and_unsupported_decoders_are_errors() {
         let run = |line: &str| run(&Args::try_parse_from(line.split(' ')).expect("valid"));
         let missing = "/no/such/directory/00000000000000000000.log";
-        assert!(run(&format!("d --files {missing}")).expect_err("no file").contains(missing));
+        assert!(run(&format!("d --files {missing}")).expect_err("no file").message().contains(missing));
         let error = run(&format!("d --files {missing} --cluster-metadata-decoder")).expect_err("not supported");
-        assert!(error.starts_with("--cluster-metadata-decoder"), "{error}");
+        assert!(error.message().starts_with("--cluster-metadata-decoder"), "{error}");
     }
 }

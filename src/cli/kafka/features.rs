@@ -9,6 +9,7 @@ use coreline_client::topic_changes::Mode;
 use coreline_client::{Admin, error_message};
 use coreline_cluster::controller::features::METADATA_VERSION;
 use coreline_connection::{Client, host_port};
+use coreline_formats::{Error, failure};
 use kafka_protocol::messages::{ApiVersionsResponse, UpdateFeaturesResponse};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -130,7 +131,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
         },
     };
     if update.levels.is_empty() {
-        return Err(format!("You must specify at least one feature to {}", update.operation));
+        return Err(failure!("You must specify at least one feature to {}", update.operation));
     }
     let mut client = any_node(args)?;
     if update.of_release {
@@ -141,22 +142,22 @@ pub(super) fn run(args: &Args) -> ToolResult {
     let (out, failed) = outcome(&update, &response);
     print(&out);
     let count = update.levels.len();
-    if failed { Err(format!("{count} out of {count} operation(s) failed.")) } else { Ok(()) }
+    if failed { Err(failure!("{count} out of {count} operation(s) failed.")) } else { Ok(()) }
 }
 
 /// Connects to any broker, or to the active controller.
-fn any_node(args: &Args) -> Result<Client, String> {
+fn any_node(args: &Args) -> Result<Client, Error> {
     args.nodes.connect(&connect_options(args.command_config.as_deref())?)
 }
 
 /// Connects to the node with this id: a broker or a controller, like the one that `client` is connected to.
-fn node(args: &Args, client: &mut Client, id: i32) -> Result<Client, String> {
+fn node(args: &Args, client: &mut Client, id: i32) -> Result<Client, Error> {
     if id < 0 {
-        return Err(format!("Invalid node id {id}: must be non-negative."));
+        return Err(failure!("Invalid node id {id}: must be non-negative."));
     }
     let described = args.nodes.describe_cluster(client)?;
     let node = described.brokers.iter().find(|node| node.broker_id.0 == id);
-    let node = node.ok_or_else(|| format!("--node-id {id}: the cluster has no node with this id"))?;
+    let node = node.ok_or_else(|| failure!("--node-id {id}: the cluster has no node with this id"))?;
     let options = connect_options(args.command_config.as_deref())?;
     Ok(Client::connect(&host_port(&node.host, node.port), options)?)
 }
@@ -179,10 +180,10 @@ fn described(response: &ApiVersionsResponse) -> String {
     lines.concat()
 }
 
-fn update(operation: &'static str, upgrade_type: i8, args: &Levels) -> Result<Update, String> {
+fn update(operation: &'static str, upgrade_type: i8, args: &Levels) -> Result<Update, Error> {
     let new_levels = match &args.release_version {
         Some(_) if args.metadata.is_some() || !args.features.is_empty() => {
-            return Err("Can not specify `release-version` with other feature flags.".to_owned());
+            return Err("Can not specify `release-version` with other feature flags.".into());
         }
         Some(release) => levels_of_release(release, upgrade_type)?,
         None => {
@@ -222,7 +223,7 @@ mod tests {
     use coreline_client::str_bytes;
     use kafka_protocol::messages::api_versions_response::{FinalizedFeatureKey, SupportedFeatureKey};
 
-    fn parsed(args: &str) -> Result<Update, String> {
+    fn parsed(args: &str) -> Result<Update, Error> {
         let args =
             Args::try_parse_from(["kafka-features"].into_iter().chain(args.split(' '))).expect("known arguments");
         match args.command {
@@ -249,7 +250,7 @@ mod tests {
             ("upgrade --release-version 4.0 --metadata 4.0", release),
             ("downgrade --feature a", "Can't parse feature=level string a: equals sign not found."),
         ] {
-            assert_eq!(levels(args), Err(expected.to_owned()), "{args}");
+            assert_eq!(levels(args), Err(expected.into()), "{args}");
         }
     }
 

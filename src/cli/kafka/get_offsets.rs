@@ -7,6 +7,7 @@ use clap::Parser;
 use coreline_client::topic_name;
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::{Error, failure};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
 use std::collections::BTreeMap;
@@ -49,8 +50,8 @@ struct Indexes {
 }
 
 impl Indexes {
-    fn parse(text: &str) -> Result<Self, String> {
-        let wrong = || format!("Invalid rule: {text}: expected a partition, FROM-TO, FROM- or -TO");
+    fn parse(text: &str) -> Result<Self, Error> {
+        let wrong = || failure!("Invalid rule: {text}: expected a partition, FROM-TO, FROM- or -TO");
         let number = |s: &str, default: i32| if s.is_empty() { Ok(default) } else { s.parse().map_err(|_| wrong()) };
         match text.trim().split_once('-') {
             _ if text.trim().is_empty() => Ok(Self { from: 0, to: i32::MAX }),
@@ -68,7 +69,7 @@ impl Indexes {
 type Rule = (Option<IncludeList>, Vec<Indexes>);
 
 /// Parses the rules of the command line. A partition is selected if it matches at least one of them.
-fn rules(args: &Args) -> Result<Vec<Rule>, String> {
+fn rules(args: &Args) -> Result<Vec<Rule>, Error> {
     if let Some(list) = &args.topic_partitions {
         let rule = |one: &str| {
             let (topic, indexes) = one.split_once(':').unwrap_or((one, ""));
@@ -83,7 +84,7 @@ fn rules(args: &Args) -> Result<Vec<Rule>, String> {
     Ok(vec![(topic, indexes)])
 }
 
-fn timestamp(time: &str) -> Result<i64, String> {
+fn timestamp(time: &str) -> Result<i64, Error> {
     Ok(match time {
         "latest" => -1,
         "earliest" => -2,
@@ -92,7 +93,7 @@ fn timestamp(time: &str) -> Result<i64, String> {
         "latest-tiered" => -5,
         "earliest-pending-upload" => EARLIEST_PENDING_UPLOAD,
         number => number.parse().map_err(|_| {
-            format!("Malformed time argument {number}. Please use -1 or latest / -2 or earliest / -3 or max-timestamp / -4 or earliest-local / -5 or latest-tiered / -6 or earliest-pending-upload, or a specified long format timestamp")
+            failure!("Malformed time argument {number}. Please use -1 or latest / -2 or earliest / -3 or max-timestamp / -4 or earliest-local / -5 or latest-tiered / -6 or earliest-pending-upload, or a specified long format timestamp")
         })?,
     })
 }
@@ -117,15 +118,15 @@ pub(super) fn run(args: &Args) -> ToolResult {
         }
     }
     if wanted.is_empty() {
-        return Err("Error occurred: Could not match any topic-partitions with the specified filters".to_owned());
+        return Err("Error occurred: Could not match any topic-partitions with the specified filters".into());
     }
     let mut found = BTreeMap::new();
     for (leader, topics) in wanted {
         let listed = match cluster.address_of(leader) {
             Some(address) => Client::connect(address, &options)
-                .map_err(String::from)
+                .map_err(Error::from)
                 .and_then(|mut client| list_offsets(&mut client, &topics, time, &mut found)),
-            None => Err("it has no leader".to_owned()),
+            None => Err("it has no leader".into()),
         };
         // A broker that is gone must not keep the offsets of the others back.
         if let Err(why) = listed {

@@ -1,26 +1,28 @@
 //! What the tools for consumer groups, share groups and Streams groups have in common.
 
-use super::{ToolResult, print};
+use super::{ToolResult, already_printed, print};
 use crate::client_config::options_of_file;
 use crate::group::describe::GROUP;
 use crate::table::{Layout, fixed, lines};
+use coreline_client::error_name;
 use coreline_client::groups::Groups;
 use coreline_client::in_words::printable;
+use coreline_formats::{Error, failure};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-/// Prints an error after `prefix` to standard output, as Kafka's tools do. An empty error has been printed already.
+/// Prints an error after `prefix` to standard output, as Kafka's tools do. It skips one that is [`already_printed`].
 pub(super) fn report(prefix: &str, result: ToolResult) -> ToolResult {
     result.map_err(|problem| {
-        if !problem.is_empty() {
+        if !problem.message().is_empty() {
             print(&format!("\nError: {prefix}{problem}\n"));
         }
-        String::new()
+        already_printed()
     })
 }
 
-pub(super) fn connect(servers: &str, command_config: Option<&Path>, timeout_ms: u64) -> Result<Groups, String> {
+pub(super) fn connect(servers: &str, command_config: Option<&Path>, timeout_ms: u64) -> Result<Groups, Error> {
     Groups::connect(servers, options_of_file(command_config, Duration::from_millis(timeout_ms.max(1)).into())?)
 }
 
@@ -38,17 +40,22 @@ pub(super) fn list(groups: &mut Groups, kind: &str, states: Option<&str>) -> Too
 }
 
 /// Returns the groups that `--group` names, or with `all`, those of the type `share` or `streams`.
-pub(super) fn named(groups: &mut Groups, kind: &str, names: &[String], all: bool) -> Result<BTreeSet<String>, String> {
+pub(super) fn named(groups: &mut Groups, kind: &str, names: &[String], all: bool) -> Result<BTreeSet<String>, Error> {
     let listed = if all { groups.list(&[], &[kind.to_owned()])? } else { Vec::new() };
     Ok(names.iter().cloned().chain(listed.into_iter().map(|found| found.group)).collect())
+}
+
+/// Deletes a group. The inner error is the coordinator's refusal.
+pub(super) fn delete_group(groups: &mut Groups, name: &str) -> Result<ToolResult, Error> {
+    Ok(groups.delete(name)?.map_err(|code| Error::refused(code, error_name(code))))
 }
 
 /// Deletes groups. Returns a list of the deleted ones, and a line for each of the others. The inner error of `delete` is
 /// why a group stays; the outer one ends the tool.
 pub(super) fn delete_each<'a>(
     names: impl IntoIterator<Item = &'a String>,
-    mut delete: impl FnMut(&str) -> Result<ToolResult, String>,
-) -> Result<(String, String), String> {
+    mut delete: impl FnMut(&str) -> Result<ToolResult, Error>,
+) -> Result<(String, String), Error> {
     let (mut deleted, mut kept) = (Vec::new(), String::new());
     for name in names {
         match delete(name)? {
@@ -68,11 +75,11 @@ pub(super) fn print_deleted(kind: &str, (deleted, mut kept): (String, String)) -
     if !deleted.is_empty() {
         kept += &format!("\n\nThese {kind} groups were deleted successfully: {deleted}");
     }
-    report(&format!("Deletion of some {kind} groups failed:"), Err(kept))
+    report(&format!("Deletion of some {kind} groups failed:"), Err(kept.into()))
 }
 
 /// Says that a group with members is not reset.
 pub(super) fn refuse_active(group: &str, state: &str) -> ToolResult {
-    let why = format!("the group '{}' is inactive, but the current state is {state}.", printable(group));
+    let why = failure!("the group '{}' is inactive, but the current state is {state}.", printable(group));
     report("Assignments can only be reset if ", Err(why))
 }

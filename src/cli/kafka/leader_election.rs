@@ -6,9 +6,10 @@ use super::{ToolResult, print};
 use crate::text_input::read_file;
 use clap::Parser;
 use coreline_client::elections::{ElectionType, Partitions};
-use coreline_client::{Admin, error_reason};
+use coreline_client::{Admin, refused_with_reason};
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::{Error, failure};
 use kafka_protocol::messages::elect_leaders_response::ElectLeadersResponse;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,27 +50,27 @@ pub(super) fn run(args: &Args) -> ToolResult {
     let response = Admin::new(&mut Client::connect(&args.bootstrap_server, options)?)
         .elect_leaders(args.election_type, partitions)?;
     if response.error_code == ErrorCode::RequestTimedOut.code() {
-        return Err("Timeout waiting for election results".to_owned());
+        return Err("Timeout waiting for election results".into());
     }
     if response.error_code != 0 {
-        return Err(error_reason(response.error_code, None));
+        return Err(refused_with_reason(response.error_code, None));
     }
     let (out, failed) = report(args.election_type, &response);
     print(&out);
-    if failed > 0 { Err(format!("{failed} replica(s) could not be elected")) } else { Ok(()) }
+    if failed > 0 { Err(failure!("{failed} replica(s) could not be elected")) } else { Ok(()) }
 }
 
 /// Returns the partitions that the flags name; `None` stands for all.
-fn wanted(args: &Args) -> Result<Option<Partitions>, String> {
+fn wanted(args: &Args) -> Result<Option<Partitions>, Error> {
     let ways = [args.topic.is_some(), args.all_topic_partitions, args.path_to_json_file.is_some()];
     if ways.iter().filter(|is_used| **is_used).count() != 1 {
         let ways = "topic, all-topic-partitions, path-to-json-file";
-        return Err(format!("One and only one of the following options is required: {ways}"));
+        return Err(failure!("One and only one of the following options is required: {ways}"));
     }
     match (&args.topic, args.partition) {
         (Some(topic), Some(partition)) => Ok(Some(BTreeMap::from([(topic.clone(), BTreeSet::from([partition]))]))),
-        (Some(_), None) => Err("Missing required option(s): partition".to_owned()),
-        (None, Some(_)) => Err("Option partition is only allowed if topic is used".to_owned()),
+        (Some(_), None) => Err("Missing required option(s): partition".into()),
+        (None, Some(_)) => Err("Option partition is only allowed if topic is used".into()),
         (None, None) => match &args.path_to_json_file {
             Some(path) => parse(&read_file(path)?).map(Some),
             None => Ok(None),
@@ -78,8 +79,8 @@ fn wanted(args: &Args) -> Result<Option<Partitions>, String> {
 }
 
 /// Parses the file with the partitions.
-fn parse(json: &str) -> Result<Partitions, String> {
-    let root: Value = serde_json::from_str(json).map_err(|_| "Replica election data is empty".to_owned())?;
+fn parse(json: &str) -> Result<Partitions, Error> {
+    let root: Value = serde_json::from_str(json).map_err(|_| failure!("Replica election data is empty"))?;
     let partitions = root.get("partitions").and_then(Value::as_array);
     let partitions = partitions.ok_or("Replica election data is missing \"partitions\" field")?;
     let (mut wanted, mut twice) = (Partitions::new(), BTreeSet::new());
@@ -87,7 +88,7 @@ fn parse(json: &str) -> Result<Partitions, String> {
         let topic = entry.get("topic").and_then(Value::as_str);
         let index = entry.get("partition").and_then(Value::as_i64).and_then(|index| i32::try_from(index).ok());
         let Some((topic, index)) = topic.zip(index) else {
-            return Err(format!("{entry}: expected \"topic\" and \"partition\""));
+            return Err(failure!("{entry}: expected \"topic\" and \"partition\""));
         };
         if !wanted.entry(topic.to_owned()).or_default().insert(index) {
             twice.insert(format!("{topic}-{index}"));
@@ -97,7 +98,7 @@ fn parse(json: &str) -> Result<Partitions, String> {
         return Ok(wanted);
     }
     let twice: Vec<String> = twice.into_iter().collect();
-    Err(format!("Replica election data contains duplicate partitions: [{}]", twice.join(", ")))
+    Err(failure!("Replica election data contains duplicate partitions: [{}]", twice.join(", ")))
 }
 
 /// Returns what the tool prints, and the number of partitions without the wanted leader.
@@ -138,7 +139,7 @@ mod tests {
     use coreline_client::{str_bytes, topic_name};
     use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 
-    fn wanted_by(flags: &[&str]) -> Result<Option<Partitions>, String> {
+    fn wanted_by(flags: &[&str]) -> Result<Option<Partitions>, Error> {
         let always = ["kafka-leader-election", "--bootstrap-server", "h:1", "--election-type", "PREFERRED"];
         wanted(&Args::try_parse_from(always.iter().chain(flags)).expect("known flags"))
     }
@@ -154,7 +155,7 @@ mod tests {
             (&["--topic", "t"], "Missing required option(s): partition"),
             (&["--all-topic-partitions", "--partition", "3"], "Option partition is only allowed if topic is used"),
         ] {
-            assert!(wanted_by(flags).is_err_and(|error| error.starts_with(problem)), "{flags:?}");
+            assert!(wanted_by(flags).is_err_and(|error| error.message().starts_with(problem)), "{flags:?}");
         }
     }
 
@@ -169,7 +170,7 @@ mod tests {
             (r#"{"partitions": [{"topic": "a"}]}"#, r#"{"topic":"a"}: expected "topic" and "partition""#),
             (twice, "Replica election data contains duplicate partitions: [a-1]"),
         ] {
-            assert_eq!(parse(json).expect_err("refused"), problem);
+            assert_eq!(parse(json).expect_err("refused").message(), problem);
         }
     }
 

@@ -9,6 +9,7 @@ use coreline_client::nodes::Listing;
 use coreline_client::{Admin, error_name};
 use coreline_connection::{Client, host_port};
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::{Error, failure};
 use kafka_protocol::messages::DescribeLogDirsResponse;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -39,7 +40,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
     let unknown = joined(args.broker_list.iter().filter(|id| !brokers.contains_key(id)), ",");
     if !unknown.is_empty() {
         let known = joined(brokers.keys(), ",");
-        return Err(format!(
+        return Err(failure!(
             "ERROR: The given brokers do not exist from --broker-list: {unknown}. Current existent brokers: {known}"
         ));
     }
@@ -54,7 +55,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
     Ok(())
 }
 
-fn directories(client: &mut Client, topics: &[String]) -> Result<Vec<Value>, String> {
+fn directories(client: &mut Client, topics: &[String]) -> Result<Vec<Value>, Error> {
     let mut wanted = None;
     if !topics.is_empty() {
         let cluster = client.metadata(None)?;
@@ -83,11 +84,12 @@ fn directories(client: &mut Client, topics: &[String]) -> Result<Vec<Value>, Str
 /// Refuses an answer without a directory: each broker has one, so the user may not describe the cluster. Brokers of Kafka
 /// before 3.2 do not say why.
 fn check(response: &DescribeLogDirsResponse) -> ToolResult {
-    match response.error_code {
-        _ if !response.results.is_empty() => Ok(()),
-        0 => Err(in_words(ErrorCode::ClusterAuthorizationFailed.code(), None)),
-        code => Err(in_words(code, None)),
-    }
+    let code = match response.error_code {
+        _ if !response.results.is_empty() => return Ok(()),
+        0 => ErrorCode::ClusterAuthorizationFailed.code(),
+        code => code,
+    };
+    Err(Error::refused(code, in_words(code, None)))
 }
 
 #[cfg(test)]
@@ -100,7 +102,7 @@ mod tests {
         let checked = |code: i16| check(&DescribeLogDirsResponse::default().with_error_code(code));
         let refused = "org.apache.kafka.common.errors.ClusterAuthorizationException: Cluster authorization failed.";
         for code in [0, ErrorCode::ClusterAuthorizationFailed.code()] {
-            assert_eq!(checked(code), Err(refused.to_owned()));
+            assert_eq!(checked(code), Err(Error::refused(ErrorCode::ClusterAuthorizationFailed.code(), refused)));
         }
         let one = DescribeLogDirsResponse::default().with_results(vec![DescribeLogDirsResult::default()]);
         assert_eq!(check(&one), Ok(()));

@@ -4,6 +4,7 @@ use crate::internal_records::{InternalTopic, Undecoded, record as internal_recor
 use bytes::Bytes;
 use clap::ValueEnum;
 use coreline_client::fetched_records::{Fetched, Record};
+use coreline_formats::{Error, failure};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
@@ -45,7 +46,7 @@ pub(super) enum Formatter {
 
 impl Formatter {
     /// Creates the formatter of a class with the settings of the user.
-    pub(super) fn new(class: &str, settings: &BTreeMap<String, String>) -> Result<Self, String> {
+    pub(super) fn new(class: &str, settings: &BTreeMap<String, String>) -> Result<Self, Error> {
         let message = || MessageFormatter::new(settings).map(Box::new);
         Ok(match class.rsplit('.').next().unwrap_or_default() {
             "DefaultMessageFormatter" => Self::Message(message()?),
@@ -55,7 +56,7 @@ impl Formatter {
             "GroupMetadataMessageFormatter" => Self::Internal(InternalTopic::Offsets, GROUP_METADATA),
             "TransactionLogMessageFormatter" => Self::Internal(InternalTopic::Transactions, TRANSACTIONS),
             _ => {
-                return Err(format!(
+                return Err(failure!(
                     "formatter {class} is not supported; expected one of these, in org.apache.kafka.tools.consumer: \
                      DefaultMessageFormatter, LoggingMessageFormatter, NoOpMessageFormatter, \
                      OffsetsMessageFormatter, GroupMetadataMessageFormatter, TransactionLogMessageFormatter"
@@ -66,7 +67,7 @@ impl Formatter {
 
     /// Writes a record. The error `InvalidData` says that the record does not fit the formatter.
     pub(super) fn write(&self, out: &mut dyn Write, part: &Fetched, record: &Record) -> io::Result<()> {
-        let invalid = |why: String| {
+        let invalid = |why: Error| {
             let place = format!("offset {} of {}-{}", record.offset, part.topic, part.partition);
             io::Error::new(io::ErrorKind::InvalidData, format!("{place}: {why}"))
         };
@@ -86,7 +87,7 @@ impl Formatter {
                 match internal_record(*topic, key, record.value.as_deref(), false) {
                     Ok(decoded) if types.contains(&decoded.kind) => out.write_all(decoded.line().as_bytes()),
                     Ok(_) | Err(Undecoded::Type(_)) => Ok(()),
-                    Err(Undecoded::Bytes(why)) => Err(invalid(why)),
+                    Err(Undecoded::Bytes(why)) => Err(invalid(why.into())),
                 }
             }
         }
@@ -111,23 +112,23 @@ enum Deserializer {
 }
 
 impl Deserializer {
-    fn parse(class: &str) -> Result<Self, String> {
+    fn parse(class: &str) -> Result<Self, Error> {
         let name = class.strip_prefix("org.apache.kafka.common.serialization.").unwrap_or(class);
         Self::from_str(name, false).map_err(|_| {
             let known: Vec<String> = Self::value_variants()
                 .iter()
                 .filter_map(|v| Some(v.to_possible_value()?.get_name().to_owned()))
                 .collect();
-            format!("deserializer {class} is not supported; expected one of: {}", known.join(", "))
+            failure!("deserializer {class} is not supported; expected one of: {}", known.join(", "))
         })
     }
 
     /// Returns the text that Kafka's deserializer and `toString` produce.
-    fn text(self, bytes: &Bytes) -> Result<Bytes, String> {
-        fn fixed<const N: usize>(bytes: &Bytes) -> Result<[u8; N], String> {
+    fn text(self, bytes: &Bytes) -> Result<Bytes, Error> {
+        fn fixed<const N: usize>(bytes: &Bytes) -> Result<[u8; N], Error> {
             bytes[..]
                 .try_into()
-                .map_err(|_| format!("Size of data received by the deserializer is {}, not {N}", bytes.len()))
+                .map_err(|_| failure!("Size of data received by the deserializer is {}, not {N}", bytes.len()))
         }
         Ok(match self {
             Self::ByteArrayDeserializer => bytes.clone(),
@@ -189,9 +190,9 @@ pub(super) struct MessageFormatter {
 }
 
 impl MessageFormatter {
-    fn new(given: &BTreeMap<String, String>) -> Result<Self, String> {
+    fn new(given: &BTreeMap<String, String>) -> Result<Self, Error> {
         if let Some(name) = given.keys().find(|name| !PROPERTIES.contains(&name.as_str())) {
-            return Err(format!(
+            return Err(failure!(
                 "--formatter-property: {name} is not supported; expected one of: {}",
                 PROPERTIES.join(", ")
             ));
@@ -221,11 +222,11 @@ impl MessageFormatter {
         })
     }
 
-    fn text(&self, as_: Deserializer, bytes: Option<&Bytes>) -> Result<Bytes, String> {
+    fn text(&self, as_: Deserializer, bytes: Option<&Bytes>) -> Result<Bytes, Error> {
         bytes.map_or_else(|| Ok(Bytes::from(self.null.clone())), |bytes| as_.text(bytes))
     }
 
-    fn format(&self, part: &Fetched, record: &Record) -> Result<Vec<u8>, String> {
+    fn format(&self, part: &Fetched, record: &Record) -> Result<Vec<u8>, Error> {
         let partition = part.partition;
         let mut parts: Vec<Bytes> = Vec::with_capacity(8);
         if self.timestamp {
@@ -261,7 +262,7 @@ impl MessageFormatter {
         Ok(line)
     }
 
-    fn headers_text(&self, record: &Record) -> Result<Bytes, String> {
+    fn headers_text(&self, record: &Record) -> Result<Bytes, Error> {
         if record.headers.is_empty() {
             return Ok(Bytes::from_static(b"NO_HEADERS"));
         }
@@ -302,7 +303,7 @@ mod tests {
         }
     }
 
-    fn formatter(class: &str, settings: &str) -> Result<Formatter, String> {
+    fn formatter(class: &str, settings: &str) -> Result<Formatter, Error> {
         let pairs = settings.split(' ').filter(|s| !s.is_empty()).map(|s| s.split_once('=').expect("name=value"));
         Formatter::new(class, &pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     }
@@ -357,7 +358,7 @@ mod tests {
 
     #[test]
     fn errors_name_what_is_not_supported() {
-        let wrong = |class: &str, settings: &str| formatter(class, settings).expect_err("unknown");
+        let wrong = |class: &str, settings: &str| formatter(class, settings).expect_err("unknown").into_message();
         assert!(wrong("DefaultMessageFormatter", "print.kee=true").contains("print.kee"));
         assert!(wrong("com.example.Mine", "").contains("com.example.Mine"));
         assert!(wrong("DefaultMessageFormatter", "key.deserializer=Avro").contains("Avro"));

@@ -14,6 +14,7 @@ use coreline_config::BrokerConfig;
 use coreline_connection::ConnectOptions;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata;
+use coreline_formats::{Error, failure};
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
@@ -72,14 +73,14 @@ pub(super) fn run(args: &Args) -> ToolResult {
     let out = match &args.command {
         Command::Describe { status: true, replication: true, .. } => {
             let both = "Only one of --status or --replication should be specified with describe sub-command";
-            return Err(both.to_owned());
+            return Err(both.into());
         }
         Command::Describe { replication: true, human_readable, .. } => {
             let quorum = Quorum::describe(&mut args.nodes.connect(&options(args)?)?)?;
             replication(&quorum, human_readable.then(now_ms))?
         }
         Command::Describe { human_readable: true, status: true, .. } => {
-            return Err("The option --human-readable is only supported along with --replication".to_owned());
+            return Err("The option --human-readable is only supported along with --replication".into());
         }
         Command::Describe { status: true, .. } => {
             let mut client = args.nodes.connect(&options(args)?)?;
@@ -87,7 +88,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
             status(cluster.cluster_id.as_str(), &Quorum::describe(&mut client)?)?
         }
         Command::Describe { .. } => {
-            return Err("One of --status or --replication must be specified with describe sub-command".to_owned());
+            return Err("One of --status or --replication must be specified with describe sub-command".into());
         }
         Command::AddController { dry_run } => add(args, *dry_run)?,
         Command::RemoveController { controller_id, controller_directory_id, dry_run } => {
@@ -111,13 +112,13 @@ fn warn(note: Option<String>) {
     }
 }
 
-fn options(args: &Args) -> Result<ConnectOptions, String> {
+fn options(args: &Args) -> Result<ConnectOptions, Error> {
     // Not by clap: for add-controller, the flag names a file of another kind.
     let usual = std::env::var_os("CORELINE_COMMAND_CONFIG").map(PathBuf::from);
     connect_options(args.command_config.as_deref().or(usual.as_deref()))
 }
 
-fn add(args: &Args, dry_run: bool) -> Result<String, String> {
+fn add(args: &Args, dry_run: bool) -> Result<String, Error> {
     let missing = "You must supply the configuration file of the controller you are adding when using add-controller.";
     let file = args.command_config.as_deref().ok_or(missing)?;
     let voter = new_controller::read(file)?;
@@ -137,7 +138,7 @@ fn add(args: &Args, dry_run: bool) -> Result<String, String> {
 
 /// Returns the settings of connections with the configuration file of a controller. Without `security.protocol`, the
 /// tool connects as the controller does.
-fn options_of_controller(args: &Args, file: &Path) -> Result<ConnectOptions, String> {
+fn options_of_controller(args: &Args, file: &Path) -> Result<ConnectOptions, Error> {
     let mut settings = ClientConfig::read(Some(file), &[])?;
     if settings.get("security.protocol").is_some() {
         return settings.connection(TIMEOUT.into());
@@ -150,12 +151,12 @@ fn options_of_controller(args: &Args, file: &Path) -> Result<ConnectOptions, Str
 }
 
 /// Checks the flags of remove-controller. Returns the id of the directory.
-fn parse_voter(id: i32, directory: &str) -> Result<Uuid, String> {
+fn parse_voter(id: i32, directory: &str) -> Result<Uuid, Error> {
     if id < 0 {
-        return Err(format!("Invalid negative --controller-id: {id}"));
+        return Err(failure!("Invalid negative --controller-id: {id}"));
     }
     parse_directory_id(directory)
-        .ok_or_else(|| format!("Failed to parse --controller-directory-id: {}", why_no_id(directory)))
+        .ok_or_else(|| failure!("Failed to parse --controller-directory-id: {}", why_no_id(directory)))
 }
 
 /// Says why a text is no id of a directory: as Kafka does, if the text has another length.
@@ -181,12 +182,12 @@ fn id_in_words(directory: Uuid) -> String {
 }
 
 /// Returns the leader of the quorum.
-fn leader(quorum: &Quorum) -> Result<&Replica, String> {
-    quorum.leading().ok_or_else(|| "There is no active controller: an election is in progress. Try again".to_owned())
+fn leader(quorum: &Quorum) -> Result<&Replica, Error> {
+    quorum.leading().ok_or_else(|| failure!("There is no active controller: an election is in progress. Try again"))
 }
 
 /// Returns the output of `describe --status`.
-fn status(cluster_id: &str, quorum: &Quorum) -> Result<String, String> {
+fn status(cluster_id: &str, quorum: &Quorum) -> Result<String, Error> {
     let leader = leader(quorum)?;
     // The first of those with the least.
     let last = quorum.voters.iter().min_by_key(|voter| voter.end).unwrap_or(leader);
@@ -221,7 +222,7 @@ fn node(quorum: &Quorum, replica: &Replica) -> String {
 }
 
 /// Returns the output of `describe --replication`. With `now_ms`, times are relative to it.
-fn replication(quorum: &Quorum, now_ms: Option<i64>) -> Result<String, String> {
+fn replication(quorum: &Quorum, now_ms: Option<i64>) -> Result<String, Error> {
     let leader = leader(quorum)?;
     let time = |at: Option<i64>| match (at, now_ms) {
         (None, _) => "-1".to_owned(),
@@ -275,7 +276,7 @@ mod tests {
         quorum.voters.truncate(1);
         assert!(status("abc", &quorum).expect("a leader").contains("MaxFollowerLagTimeMs:   0\n"));
         quorum.leader = -1;
-        assert!(status("abc", &quorum).is_err_and(|why| why.contains("no active controller")));
+        assert!(status("abc", &quorum).is_err_and(|why| why.message().contains("no active controller")));
     }
 
     #[test]
@@ -309,7 +310,7 @@ mod tests {
             ("remove-controller -i 1 -d x", "Failed to parse --controller-directory-id: "),
         ] {
             let why = refused(line).expect_err(expected);
-            assert!(why.starts_with(expected), "{line}: {why}");
+            assert!(why.message().starts_with(expected), "{line}: {why}");
         }
     }
 
@@ -324,7 +325,10 @@ mod tests {
             ("x", "expected 22 characters of base64, got x"),
         ] {
             let why = parse_voter(1, text).expect_err(expected);
-            assert!(why.starts_with(&format!("Failed to parse --controller-directory-id: {expected}")), "{why}");
+            assert!(
+                why.message().starts_with(&format!("Failed to parse --controller-directory-id: {expected}")),
+                "{why}"
+            );
         }
         assert!(parse_voter(1, "JEXY6aqzQY-32P5TStzaFg").is_ok());
     }

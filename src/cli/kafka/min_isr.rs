@@ -7,6 +7,7 @@ use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_cluster::controller::{BrokerList, InSyncRule, PartitionImage, RackSettings};
 use coreline_config::racks::MIN_RACKS;
 use coreline_connection::Client;
+use coreline_formats::Error;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::describe_racks::DescribeRacksRequest;
 use kafka_protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponsePartition as Partition;
@@ -39,7 +40,7 @@ impl Minimums {
     pub(super) fn ask<'a>(
         client: &mut Client,
         mut settings: impl Iterator<Item = &'a Vec<(String, String)>>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         if settings.all(|of_topic| minimum(of_topic, MIN_RACKS) <= 1) {
             return Ok(Self::default());
         }

@@ -48,6 +48,7 @@ use crate::client_config::with_servers_of_file;
 use crate::terminal::{note, print_or_exit as print};
 use clap::{Command, CommandFactory, FromArgMatches};
 use coreline_client::leaders::regex_of_names;
+use coreline_formats::{Error, ErrorKind};
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
@@ -57,9 +58,13 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(60);
 const TIMEOUT_MS: i32 = 60_000;
 
-/// The result of a tool, which has printed its output. The error is a message for standard error; it is empty if the tool has
-/// already printed it.
-type ToolResult = Result<(), String>;
+/// The result of a tool, which has printed its output. The error goes to standard error, unless it is [`already_printed`].
+type ToolResult = Result<(), Error>;
+
+/// Returns the error of a tool that has printed why it failed. It has no message, and only sets the exit code.
+fn already_printed() -> Error {
+    Error::new(ErrorKind::Other, "")
+}
 
 /// A function that runs a tool with the arguments of the process.
 type Tool = fn(&mut dyn Iterator<Item = OsString>) -> ExitCode;
@@ -157,7 +162,7 @@ fn run<A: CommandFactory + FromArgMatches>(
     match tool(&args) {
         Ok(()) => ExitCode::SUCCESS,
         Err(problem) => {
-            if !problem.is_empty() {
+            if !problem.message().is_empty() {
                 note(problem);
             }
             ExitCode::FAILURE
@@ -171,7 +176,7 @@ fn run<A: CommandFactory + FromArgMatches>(
 struct IncludeList(regex::Regex);
 
 impl IncludeList {
-    fn new(list: &str) -> Result<Self, String> {
+    fn new(list: &str) -> Result<Self, Error> {
         let pattern = list.trim().replace(',', "|").replace(' ', "");
         let pattern = pattern.trim_matches(['"', '\'']);
         regex_of_names(pattern).map(Self)

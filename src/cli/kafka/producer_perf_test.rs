@@ -7,9 +7,10 @@ use crate::text_input::{read_file, with_line_feeds};
 use bytes::Bytes;
 use clap::{ArgGroup, Parser};
 use coreline_bench::load::{Acknowledged, LoadError, RecordLoad};
-use coreline_client::error_reason;
+use coreline_client::refused_with_reason;
 use coreline_connection::ConnectOptions;
 use coreline_formats::ids::mix;
+use coreline_formats::{Error, failure};
 use regex::Regex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -97,8 +98,8 @@ pub(super) fn run(args: &Args) -> ToolResult {
         print(&report.summary(Instant::now()));
     }
     done.map_err(|error| match error {
-        LoadError::Refused { what, code } => format!("{what}: {}", error_reason(code, None)),
-        other => other.to_string(),
+        LoadError::Refused { what, code } => refused_with_reason(code, None).about(what),
+        other => failure!("{other}"),
     })
 }
 
@@ -109,7 +110,7 @@ fn check(args: &Args) -> ToolResult {
         ("--transaction-duration-ms", args.transaction_duration_ms.is_some()),
     ];
     if let Some((flag, _)) = transactions.iter().find(|(_, is_given)| *is_given) {
-        return Err(format!("{flag} is not supported: this tool sends records without transactions"));
+        return Err(failure!("{flag} is not supported: this tool sends records without transactions"));
     }
     if args.print_metrics {
         tracing::warn!("--print-metrics: this tool has no metrics besides those in the summary");
@@ -127,11 +128,11 @@ fn check(args: &Args) -> ToolResult {
             "--throughput should be greater than zero, or -1 to send as fast as possible.",
         ),
     ];
-    wrong.iter().find(|(is_wrong, _)| *is_wrong).map_or(Ok(()), |(_, why)| Err((*why).to_owned()))
+    wrong.iter().find(|(is_wrong, _)| *is_wrong).map_or(Ok(()), |(_, why)| Err((*why).into()))
 }
 
 /// Returns what to send, and how. `usual` are the brokers of the environment.
-fn load(args: &Args, usual: Option<String>) -> Result<RecordLoad, String> {
+fn load(args: &Args, usual: Option<String>) -> Result<RecordLoad, Error> {
     let mut config = ClientConfig::read(args.command_config.as_deref(), &args.command_property)?;
     let client_id = "perf-producer-client".to_owned();
     let connection = config.connection(ConnectOptions { client_id, ..TIMEOUT.into() })?;
@@ -166,7 +167,7 @@ enum Values {
 }
 
 impl Values {
-    fn new(args: &Args) -> Result<Self, String> {
+    fn new(args: &Args) -> Result<Self, Error> {
         let random = Random::default();
         Ok(match (&args.payload_file, args.record_size) {
             (Some(file), _) => Self::OneOf(read_payloads(file, &args.payload_delimiter)?, random),
@@ -186,23 +187,23 @@ impl Values {
 }
 
 /// Reads the records of a file. Lines may end with LF, CRLF or CR.
-fn read_payloads(file: &Path, delimiter: &str) -> Result<Vec<Bytes>, String> {
+fn read_payloads(file: &Path, delimiter: &str) -> Result<Vec<Bytes>, Error> {
     print(&format!("Reading payloads from: {}\n", std::path::absolute(file).as_deref().unwrap_or(file).display()));
     let text = read_file(file)?;
     if text.is_empty() {
-        return Err(format!("{}: expected records, the file is empty", file.display()));
+        return Err(failure!("{}: expected records, the file is empty", file.display()));
     }
     let values: Vec<Bytes> = if delimiter == "\\n" {
         with_line_feeds(text).lines().map(|line| line.to_owned().into()).collect()
     } else {
-        let delimiter = Regex::new(delimiter).map_err(|e| format!("--payload-delimiter {delimiter}: {e}"))?;
+        let delimiter = Regex::new(delimiter).map_err(|e| failure!("--payload-delimiter {delimiter}: {e}"))?;
         let mut values: Vec<&str> = delimiter.split(&text).collect();
         // Nothing follows the last delimiter.
         values.pop_if(|last| last.is_empty());
         values.into_iter().map(|value| value.to_owned().into()).collect()
     };
     print(&format!("Number of records read: {}\n", values.len()));
-    if values.is_empty() { Err(format!("{}: expected records, found none", file.display())) } else { Ok(values) }
+    if values.is_empty() { Err(failure!("{}: expected records, found none", file.display())) } else { Ok(values) }
 }
 
 /// A generator of random numbers (SplitMix64). Each run sends the same records.
@@ -370,9 +371,9 @@ mod tests {
         let found = load(&args(&format!("--record-size 5 --bootstrap-server c:3 {props}")), usual()).expect("valid");
         assert_eq!(found.servers, "c:3");
         assert_eq!(load(&args("--record-size 5"), usual()).expect("valid").servers, "production:1");
-        assert!(load(&args("--record-size 5"), None).is_err_and(|error| error.contains("bootstrap.servers")));
+        assert!(load(&args("--record-size 5"), None).is_err_and(|error| error.message().contains("bootstrap.servers")));
         let error = load(&args("--record-size 5 --bootstrap-server c:3 --producer-props transactional.id=x"), None);
-        assert!(error.expect_err("no transactions").contains("transactional.id"));
+        assert!(error.expect_err("no transactions").message().contains("transactional.id"));
     }
 
     #[test]
@@ -386,7 +387,9 @@ mod tests {
         ] {
             match expected {
                 None => assert_eq!(check(&args(line)), Ok(())),
-                Some(text) => assert!(check(&args(line)).is_err_and(|error| error.starts_with(text)), "{line}"),
+                Some(text) => {
+                    assert!(check(&args(line)).is_err_and(|error| error.message().starts_with(text)), "{line}")
+                }
             }
         }
         let both = "p --topic t --num-records 1 --throughput 1 --record-size 5 --payload-monotonic";

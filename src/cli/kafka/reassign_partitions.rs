@@ -1,8 +1,7 @@
 //! `kafka-reassign-partitions`: moves partitions to other brokers, and changes their number of replicas.
 
 use super::connection::connect_options;
-use super::{ToolResult, print};
-use crate::failure::Failure;
+use super::{ToolResult, already_printed, print};
 use crate::table::joined;
 use crate::terminal::note;
 use crate::text_input::read_file;
@@ -19,6 +18,7 @@ use coreline_client::{Admin, repeated};
 use coreline_cluster::controller::replica_placement::Candidate;
 use coreline_connection::Client;
 use coreline_formats::ids::BrokerId;
+use coreline_formats::{Error, ErrorKind, failure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -94,17 +94,15 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(args: &Args) -> ToolResult {
-    carry_out(args).map_err(|failure| {
-        // Kafka's tool prints errors to standard output.
-        print(&match failure {
-            Failure::Plain(why) => format!("{why}\n"),
-            Failure::Error(why) => format!("Error: {why}\n"),
-        });
-        String::new()
+    carry_out(args).map_err(|why| {
+        // Kafka's tool prints errors to standard output, and its own objections to a command without a prefix.
+        let prefix = if why.kind() == ErrorKind::Usage { "" } else { "Error: " };
+        print(&format!("{prefix}{why}\n"));
+        already_printed()
     })
 }
 
-fn carry_out(args: &Args) -> Result<(), Failure> {
+fn carry_out(args: &Args) -> ToolResult {
     let options = connect_options(args.command_config.as_deref())?;
     let mut client = connect_to_any(args.bootstrap_server.as_deref(), args.bootstrap_controller.as_deref(), &options)?;
     if args.list {
@@ -129,7 +127,7 @@ fn carry_out(args: &Args) -> Result<(), Failure> {
 }
 
 /// Reads the file of a flag that the action requires.
-fn read(path: Option<&Path>) -> Result<String, String> {
+fn read(path: Option<&Path>) -> Result<String, Error> {
     read_file(path.ok_or("the file is missing")?)
 }
 
@@ -149,19 +147,19 @@ fn listed(all: &BTreeMap<TopicPartition, Reassignment>) -> String {
     "Current partition reassignments:\n".to_owned() + &all.iter().map(line).collect::<String>()
 }
 
-fn generate(args: &Args, client: &mut Client, brokers: &Brokers) -> Result<(), Failure> {
+fn generate(args: &Args, client: &mut Client, brokers: &Brokers) -> ToolResult {
     let topics = parse_topics(&read(args.topics_to_move_json_file.as_deref())?)?;
     let ids = broker_ids(args.broker_list.as_deref().unwrap_or_default())?;
     let current = Admin::new(client).replicas_of_topics(&topics.iter().map(String::as_str).collect())?;
     if let Some(missing) = topics.iter().find(|topic| !current.contains_key(&((*topic).clone(), 0))) {
-        return Err(Failure::Error(format!("{UNKNOWN}: Topic {missing} not found.")));
+        return Err(failure!("{UNKNOWN}: Topic {missing} not found."));
     }
     let usable: Vec<(i32, Option<&str>)> = brokers.racks().filter(|(id, _)| ids.contains(id)).collect();
     let with_rack = usable.iter().filter(|(_, rack)| rack.is_some()).count();
     if !args.disable_rack_aware && with_rack > 0 && with_rack < usable.len() {
         let why = "Not all brokers have rack information. Add --disable-rack-aware in command line to make replica \
                    assignment without rack information.";
-        return Err(Failure::Error(why.to_owned()));
+        return Err(why.into());
     }
     let candidate = |(id, rack): (i32, _)| Candidate {
         id: BrokerId(id),
@@ -178,31 +176,31 @@ fn generate(args: &Args, client: &mut Client, brokers: &Brokers) -> Result<(), F
 }
 
 /// Parses `--broker-list`.
-fn broker_ids(list: &str) -> Result<BTreeSet<i32>, String> {
-    let parse = |id: &str| id.trim().parse().map_err(|_| format!("--broker-list: {id:?} is not a broker id"));
-    let ids = list.split(',').map(parse).collect::<Result<Vec<i32>, String>>()?;
+fn broker_ids(list: &str) -> Result<BTreeSet<i32>, Error> {
+    let parse = |id: &str| id.trim().parse().map_err(|_| failure!("--broker-list: {id:?} is not a broker id"));
+    let ids = list.split(',').map(parse).collect::<Result<Vec<i32>, Error>>()?;
     let twice = repeated(ids.iter().map(i32::to_string));
     if twice.is_empty() {
         return Ok(ids.into_iter().collect());
     }
-    Err(format!("Broker list contains duplicate entries: [{}]", twice.join(", ")))
+    Err(failure!("Broker list contains duplicate entries: [{}]", twice.join(", ")))
 }
 
-fn execute(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> Result<(), Failure> {
+fn execute(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> ToolResult {
     plan.check()?;
     let (wanted, going_on) = (plan.replicas(), Admin::new(client).reassignments()?);
     if !going_on.is_empty() && !args.additional {
-        return Err(Failure::Plain(EXISTING.to_owned()));
+        return Err(Error::usage(EXISTING));
     }
     let serving: BTreeSet<i32> = brokers.ids().collect();
     if let Some(unknown) = wanted.values().flatten().find(|id| !serving.contains(id)) {
-        return Err(Failure::Error(format!("Unknown broker id {unknown}")));
+        return Err(failure!("Unknown broker id {unknown}"));
     }
     let mut now = Admin::new(client).replicas_of_topics(&wanted.keys().map(|(topic, _)| topic.as_str()).collect())?;
     now.retain(|partition, _| wanted.contains_key(partition));
     let missing: Vec<String> = wanted.keys().filter(|partition| !now.contains_key(*partition)).map(in_words).collect();
     if !missing.is_empty() {
-        return Err(Failure::Error(format!("{UNKNOWN}: Unable to find partition: {}", missing.join(", "))));
+        return Err(failure!("{UNKNOWN}: Unable to find partition: {}", missing.join(", ")));
     }
     let places = directories::current(directories::places(brokers, &now)?);
     let current = to_json(&now, &places);
@@ -227,7 +225,7 @@ fn execute(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> 
     let asked = wanted.into_iter().map(|(partition, replicas)| (partition, Some(replicas))).collect();
     let refused = Admin::new(client).reassign(&asked, !args.disallow_replication_factor_change)?;
     if !refused.is_empty() {
-        return Err(Failure::Plain(format!("Error reassigning partition(s):\n{}", reasons(&refused))));
+        return Err(Error::usage(format!("Error reassigning partition(s):\n{}", reasons(&refused))));
     }
     let (end, names) = (plural(asked.len()), joined(asked.keys().map(in_words), ","));
     print(&format!("Successfully started partition reassignment{end} for {names}\n"));
@@ -239,7 +237,7 @@ fn reasons(refused: &BTreeMap<TopicPartition, String>) -> String {
     refused.iter().map(|(partition, why)| format!("{}: {why}", in_words(partition))).collect::<Vec<_>>().join("\n")
 }
 
-fn begin_moves(args: &Args, brokers: &Brokers, wanted: BTreeMap<Replica, String>) -> Result<(), Failure> {
+fn begin_moves(args: &Args, brokers: &Brokers, wanted: BTreeMap<Replica, String>) -> ToolResult {
     if wanted.is_empty() {
         return Ok(());
     }
@@ -249,10 +247,10 @@ fn begin_moves(args: &Args, brokers: &Brokers, wanted: BTreeMap<Replica, String>
     }
     let names: Vec<String> = left.iter().map(|(partition, id)| format!("{}-{id}", in_words(partition))).collect();
     let (end, names) = (plural(names.len()), names.join(","));
-    Err(Failure::Plain(format!("Timed out before log directory move{end} could be started for: {names}")))
+    Err(Error::usage(format!("Timed out before log directory move{end} could be started for: {names}")))
 }
 
-fn verify(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> Result<(), Failure> {
+fn verify(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> ToolResult {
     let (wanted, going_on) = (plan.replicas(), Admin::new(client).reassignments()?);
     let now = Admin::new(client).replicas_of_topics(&wanted.keys().map(|(topic, _)| topic.as_str()).collect())?;
     print("Status of partition reassignment:\n");
@@ -282,7 +280,7 @@ fn status(partition: &TopicPartition, wanted: &[i32], (is_going_on, now): (bool,
     }
 }
 
-fn cancel(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> Result<(), Failure> {
+fn cancel(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> ToolResult {
     let (wanted, mut going_on) = (plan.replicas(), Admin::new(client).reassignments()?);
     going_on.retain(|partition, _| wanted.contains_key(partition));
     if going_on.is_empty() {
@@ -292,7 +290,7 @@ fn cancel(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> R
         let refused = Admin::new(client).reassign(&asked, true)?;
         if !refused.is_empty() {
             let (end, reasons) = (plural(refused.len()), reasons(&refused));
-            return Err(Failure::Plain(format!("Error cancelling partition reassignment{end} for:\n{reasons}")));
+            return Err(Error::usage(format!("Error cancelling partition reassignment{end} for:\n{reasons}")));
         }
         let (end, names) = (plural(asked.len()), joined(asked.keys().map(in_words), ","));
         print(&format!("Successfully cancelled partition reassignment{end} for: {names}\n"));
@@ -344,7 +342,7 @@ fn progress(replica: &Replica, place: &Place, wanted: &str) -> (String, bool) {
 }
 
 /// Prints how far the moves to these directories are. Returns true if all have ended.
-fn verify_moves(brokers: &Brokers, wanted: &BTreeMap<Replica, String>) -> Result<bool, String> {
+fn verify_moves(brokers: &Brokers, wanted: &BTreeMap<Replica, String>) -> Result<bool, Error> {
     let places = directories::places(brokers, &directories::replicas_of(wanted))?;
     let moves = wanted.iter().map(|(replica, directory)| (replica.1, replica, directory));
     let mut moves: Vec<(i32, &Replica, &String)> = moves.collect();
@@ -429,9 +427,9 @@ mod tests {
         assert_eq!(on(3), 0, "{proposed:?}");
         assert!([1, 2, 4].iter().all(|id| (8..=9).contains(&on(*id))), "{proposed:?}");
         let refused = propose(&current, &[candidate(1)]).expect_err("too few brokers");
-        assert!(refused.contains("replication factor of 2 cannot be reached"), "{refused}");
+        assert!(refused.message().contains("replication factor of 2 cannot be reached"), "{refused}");
         assert_eq!(broker_ids("1, 2"), Ok(BTreeSet::from([1, 2])));
-        assert_eq!(broker_ids("1,2,1"), Err("Broker list contains duplicate entries: [1]".to_owned()));
+        assert_eq!(broker_ids("1,2,1"), Err("Broker list contains duplicate entries: [1]".into()));
         assert!(broker_ids("").is_err() && broker_ids("1,x").is_err());
     }
 

@@ -4,6 +4,7 @@ use super::{ToolResult, print};
 use crate::start::{self, StartArgs};
 use crate::terminal::note;
 use clap::Parser;
+use coreline_formats::{Error, failure};
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom};
@@ -59,9 +60,9 @@ pub(super) fn main(args: &mut dyn Iterator<Item = OsString>) -> ExitCode {
 
 /// Starts this program again in the background, with the arguments of a node.
 fn start_daemon(arguments: &[OsString]) -> ToolResult {
-    let program = std::env::current_exe().map_err(|e| format!("cannot find the coreline binary: {e}"))?;
+    let program = std::env::current_exe().map_err(|e| failure!("cannot find the coreline binary: {e}"))?;
     let directory = std::env::var_os("LOG_DIR").map_or_else(|| "logs".into(), PathBuf::from);
-    std::fs::create_dir_all(&directory).map_err(|e| format!("{}: {e}", directory.display()))?;
+    std::fs::create_dir_all(&directory).map_err(|e| failure!("{}: {e}", directory.display()))?;
     let output = directory.join(OUTPUT);
     let mut command = Command::new(program);
     command.arg0("kafka-server-start").args(arguments);
@@ -73,14 +74,14 @@ fn start_daemon(arguments: &[OsString]) -> ToolResult {
 
 /// Starts a process that goes on without this one and its terminal. Appends its output to a file, and waits until it
 /// says there that it is ready, for at most `patience`. Returns the process, and true if it is ready.
-fn start_in_background(mut command: Command, output: &Path, patience: Duration) -> Result<(Child, bool), String> {
-    let failed = |e: std::io::Error| format!("{}: {e}", output.display());
+fn start_in_background(mut command: Command, output: &Path, patience: Duration) -> Result<(Child, bool), Error> {
+    let failed = |e: std::io::Error| failure!("{}: {e}", output.display());
     let mut file = OpenOptions::new().create(true).read(true).append(true).open(output).map_err(failed)?;
     let before = file.seek(SeekFrom::End(0)).map_err(failed)?;
     command.stdin(Stdio::null());
     command.stdout(file.try_clone().map_err(failed)?).stderr(file.try_clone().map_err(failed)?);
     // In a group of its own, the process gets no signals from the terminal.
-    let mut child = command.process_group(0).spawn().map_err(|e| format!("failed to start the node: {e}"))?;
+    let mut child = command.process_group(0).spawn().map_err(|e| failure!("failed to start the node: {e}"))?;
     let deadline = Instant::now() + patience;
     loop {
         let exit = child.try_wait().map_err(failed)?;
@@ -89,7 +90,7 @@ fn start_in_background(mut command: Command, output: &Path, patience: Duration) 
             return Ok((child, true));
         }
         if let Some(status) = exit {
-            return Err(format!("{}the node has exited with {status}; its output is in {}", text, output.display()));
+            return Err(failure!("{}the node has exited with {status}; its output is in {}", text, output.display()));
         }
         if Instant::now() >= deadline {
             return Ok((child, false));
@@ -119,7 +120,7 @@ mod tests {
     }
 
     /// Runs a shell that stands for a node.
-    fn started(script: &str, patience: Duration) -> (Result<(Child, bool), String>, String) {
+    fn started(script: &str, patience: Duration) -> (Result<(Child, bool), Error>, String) {
         let directory = tempfile::tempdir().expect("a directory");
         let output = directory.path().join(OUTPUT);
         std::fs::write(&output, "coreline 1 ready on an earlier address\n").expect("written");
@@ -147,6 +148,9 @@ mod tests {
     fn a_daemon_that_ends_is_an_error_with_its_output() {
         let (done, _) = started("echo the data directory is in use >&2; exit 3", Duration::from_secs(120));
         let error = done.expect_err("it has ended");
-        assert!(error.starts_with("the data directory is in use\n") && error.contains("exit status: 3"), "{error}");
+        assert!(
+            error.message().starts_with("the data directory is in use\n") && error.message().contains("exit status: 3"),
+            "{error}"
+        );
     }
 }

@@ -3,6 +3,7 @@
 use super::{ToolResult, print};
 use crate::client_config::read_properties;
 use clap::Parser;
+use coreline_formats::failure;
 use rustix::process::{Pid, Signal, getuid, kill_process};
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
@@ -52,7 +53,7 @@ impl RunningNode {
 
 pub(super) fn run(args: &Args) -> ToolResult {
     let name = std::env::var("SIGNAL").unwrap_or_else(|_| "TERM".to_owned());
-    let signal = signal(&name).ok_or_else(|| format!("SIGNAL={name}: expected TERM, INT, QUIT, HUP or KILL"))?;
+    let signal = signal(&name).ok_or_else(|| failure!("SIGNAL={name}: expected TERM, INT, QUIT, HUP or KILL"))?;
     if args.node_id.is_some() && args.process_role.is_some() {
         print("When both node-id and process-role are provided, the value for node-id will take precedence\n");
     }
@@ -81,10 +82,10 @@ fn stop(processes: &Path, user: u32, args: &Args, kill: &dyn Fn(i32) -> std::io:
     let mut nodes = running_nodes(processes, user);
     nodes.retain(|node| node.is_wanted(args));
     if nodes.is_empty() {
-        return Err("No kafka server to stop".to_owned());
+        return Err("No kafka server to stop".into());
     }
     for node in &nodes {
-        kill(node.process).map_err(|e| format!("process {} of node {}: {e}", node.process, node.id()))?;
+        kill(node.process).map_err(|e| failure!("process {} of node {}: {e}", node.process, node.id()))?;
     }
     let deadline = Instant::now() + PATIENCE;
     for node in &nodes {
@@ -92,7 +93,7 @@ fn stop(processes: &Path, user: u32, args: &Args, kill: &dyn Fn(i32) -> std::io:
         while read_node(processes, *process).is_some() {
             if Instant::now() > deadline {
                 let seconds = PATIENCE.as_secs();
-                return Err(format!("process {process} of node {} has not exited after {seconds} seconds", node.id()));
+                return Err(failure!("process {process} of node {} has not exited after {seconds} seconds", node.id()));
             }
             std::thread::sleep(LOOK_AGAIN);
         }
@@ -196,7 +197,7 @@ mod tests {
         ];
         let directory = processes(&lines);
         assert_eq!(stopped(directory.path(), 0, "s"), (Ok(()), vec![7, 10]));
-        assert_eq!(stopped(directory.path(), 0, "s"), (Err("No kafka server to stop".to_owned()), vec![]));
+        assert_eq!(stopped(directory.path(), 0, "s"), (Err("No kafka server to stop".into()), vec![]));
     }
 
     #[test]

@@ -2,8 +2,8 @@
 //!
 //! After an error the exit code is 1; that of Kafka's tool is often 0.
 
-use super::group_tools::{connect, delete_each, list, named, print_deleted, report};
-use super::{ToolResult, print};
+use super::group_tools::{connect, delete_each, delete_group, list, named, print_deleted, report};
+use super::{ToolResult, already_printed, print};
 use crate::group::new_offsets::{self, Scope};
 use crate::table::{Layout, fit};
 use crate::terminal::note;
@@ -11,7 +11,7 @@ use clap::{ArgGroup, Parser};
 use coreline_client::groups::{Description, Groups, Member};
 use coreline_client::in_words::printable;
 use coreline_client::offset_reset::state_with_members;
-use coreline_client::{Trouble, error_name};
+use coreline_formats::Error;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::group::describe::{GROUP, assigned, or_dash};
@@ -86,7 +86,7 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(args: &Args) -> ToolResult {
-    report("Executing share group command failed due to ", execute(args).map_err(|why| printable(&why)))
+    report("Executing share group command failed due to ", execute(args).map_err(|why| why.reworded(printable)))
 }
 
 fn execute(args: &Args) -> ToolResult {
@@ -100,7 +100,7 @@ fn execute(args: &Args) -> ToolResult {
         _ if args.delete => delete(groups, &names),
         [name] if args.delete_offsets => delete_offsets(groups, name, &args.topic),
         [name] => reset_offsets(groups, args, name),
-        _ => Err("--reset-offsets and --delete-offsets take one --group".to_owned()),
+        _ => Err("--reset-offsets and --delete-offsets take one --group".into()),
     }
 }
 
@@ -120,7 +120,7 @@ fn describe(groups: &mut Groups, args: &Args, name: &str) -> ToolResult {
     Ok(())
 }
 
-fn offsets(groups: &mut Groups, name: &str, verbose: bool) -> Result<String, String> {
+fn offsets(groups: &mut Groups, name: &str, verbose: bool) -> Result<String, Error> {
     let rows = groups.share_offsets(name)?.into_iter().map(|((topic, partition), each)| {
         [
             name.to_owned(),
@@ -187,28 +187,27 @@ fn state(group: &Description, verbose: bool) -> String {
 
 fn delete(groups: &mut Groups, names: &BTreeSet<String>) -> ToolResult {
     // DeleteGroups would also delete a group of another type.
-    let mut delete =
-        |name: &str| groups.describe_as("Share", name).and_then(|_| Ok(groups.delete(name)?.map_err(error_name)?));
-    print_deleted("share", delete_each(names, |name| Ok(delete(name).map_err(String::from)))?)
+    let mut delete = |name: &str| groups.describe_as("Share", name).and_then(|_| delete_group(groups, name)?);
+    print_deleted("share", delete_each(names, |name| Ok(delete(name)))?)
 }
 
 fn delete_offsets(groups: &mut Groups, name: &str, topics: &[String]) -> ToolResult {
     let results = match groups.delete_share_offsets(name, topics) {
         Ok(results) => results,
-        Err(why) => return report("", Err(why.into())),
+        Err(why) => return report("", Err(why)),
     };
-    let status = |result: &Result<(), Trouble>| {
+    let status = |result: &Result<(), Error>| {
         result.as_ref().map_or_else(|why| format!("Error: {why}"), |()| "Successful".to_owned())
     };
     let rows: Vec<_> = results.iter().map(|(topic, result)| [topic.clone(), status(result)]).collect();
     print(&format!("\n{}", Layout::Trimmed.table(&[fit("TOPIC", 15), fit("STATUS", 0)], rows)));
-    if results.values().all(Result::is_ok) { Ok(()) } else { Err(String::new()) }
+    if results.values().all(Result::is_ok) { Ok(()) } else { Err(already_printed()) }
 }
 
 fn reset_offsets(groups: &mut Groups, args: &Args, name: &str) -> ToolResult {
     if state_with_members(groups, name)?.is_some() {
         note(format_args!("Share group '{}' is not empty.", printable(name)));
-        return Err(String::new());
+        return Err(already_printed());
     }
     let plan = new_offsets::plan(
         groups,

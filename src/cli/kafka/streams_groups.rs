@@ -5,15 +5,15 @@
 mod describe;
 
 use super::consumer_groups;
-use super::group_tools::{connect, delete_each, list, named, refuse_active, report};
-use super::{ToolResult, print};
+use super::group_tools::{connect, delete_each, delete_group, list, named, refuse_active, report};
+use super::{ToolResult, already_printed, print};
 use crate::group::new_offsets::{self, Scope};
 use crate::table::{Layout, fixed};
 use crate::terminal::note;
 use clap::{ArgGroup, Parser};
-use coreline_client::error_name;
 use coreline_client::groups::{Groups, named_partitions};
 use coreline_client::in_words::printable;
+use coreline_formats::failure;
 use kafka_protocol::messages::streams_group_describe_response::{DescribedGroup, Subtopology};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -96,12 +96,12 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(args: &Args) -> ToolResult {
-    report("Executing streams group command failed due to ", execute(args).map_err(|why| printable(&why)))
+    report("Executing streams group command failed due to ", execute(args).map_err(|why| why.reworded(printable)))
 }
 
 fn execute(args: &Args) -> ToolResult {
     if args.topology {
-        return Err("--topology is not supported: it needs a plugin of Kafka's brokers".to_owned());
+        return Err("--topology is not supported: it needs a plugin of Kafka's brokers".into());
     }
     let groups = &mut connect(&args.bootstrap_server, args.command_config.as_deref(), args.timeout)?;
     if args.list {
@@ -139,13 +139,11 @@ fn internal_topics(group: &DescribedGroup) -> BTreeSet<String> {
 
 fn delete(groups: &mut Groups, args: &Args, names: &BTreeSet<String>) -> ToolResult {
     let (list, kept) = delete_each(names, |name| {
-        let deleted = groups
-            .describe_tasks(name)
-            .and_then(|group| Ok(groups.delete(name)?.map(|()| group).map_err(error_name)?));
+        let deleted = groups.describe_tasks(name).and_then(|group| delete_group(groups, name)?.map(|()| group));
         if let Some(group) = deleted.as_ref().ok().filter(|_| args.delete_all_internal_topics) {
             groups.delete_internal_topics(name, &internal_topics(group))?;
         }
-        Ok(deleted.map(drop).map_err(String::from))
+        Ok(deleted.map(drop))
     })?;
     if kept.is_empty() {
         print(&format!("Deletion of requested streams groups ({list}) was successful.\n"));
@@ -158,11 +156,11 @@ fn delete(groups: &mut Groups, args: &Args, names: &BTreeSet<String>) -> ToolRes
     if args.delete_all_internal_topics && !list.is_empty() {
         print(&format!("Deletion of associated internal topics of the streams groups ({list}) was successful.\n"));
     }
-    if kept.is_empty() { Ok(()) } else { Err(String::new()) }
+    if kept.is_empty() { Ok(()) } else { Err(already_printed()) }
 }
 
 fn delete_offsets(groups: &mut Groups, args: &Args) -> ToolResult {
-    let [name] = &args.group[..] else { return Err("--delete-offsets takes one --group".to_owned()) };
+    let [name] = &args.group[..] else { return Err("--delete-offsets takes one --group".into()) };
     let group = groups.describe_tasks(name)?;
     let (mut partitions, unknown) = named_partitions(groups, &args.input_topic)?;
     if args.all_input_topics {
@@ -173,7 +171,7 @@ fn delete_offsets(groups: &mut Groups, args: &Args) -> ToolResult {
 
 fn reset_offsets(groups: &mut Groups, args: &Args, names: &BTreeSet<String>) -> ToolResult {
     if args.input_topic.is_empty() && !args.all_input_topics && !args.target.is_file() {
-        return Err("One of the reset scopes should be defined: --all-input-topics, --input-topic.".to_owned());
+        return Err("One of the reset scopes should be defined: --all-input-topics, --input-topic.".into());
     }
     if !args.execute && !args.dry_run {
         note("WARN: No action will be performed as the --execute option is missing.");
@@ -188,7 +186,7 @@ fn reset_offsets(groups: &mut Groups, args: &Args, names: &BTreeSet<String>) -> 
         }
         let mut internal = internal_topics(&group);
         if let Some(other) = args.delete_internal_topic.iter().find(|topic| !internal.contains(*topic)) {
-            return Err(format!("{other} is not an internal topic of the group '{}'", printable(name)));
+            return Err(failure!("{other} is not an internal topic of the group '{}'", printable(name)));
         }
         internal.retain(|topic| args.delete_all_internal_topics || args.delete_internal_topic.contains(topic));
         let mut plan = new_offsets::plan(groups, &args.target, scope, name, names.len() == 1)?;

@@ -2,7 +2,7 @@
 
 use super::connection::ConnectionArgs;
 use super::min_isr::{Minimums, Standing};
-use super::{IncludeList, ToolResult, print};
+use super::{IncludeList, ToolResult, already_printed, print};
 use crate::table::joined;
 use crate::terminal::note;
 use clap::{ArgGroup, Parser};
@@ -16,6 +16,7 @@ use coreline_client::{Admin, check_code, error_message, repeated};
 use coreline_connection::Client;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
+use coreline_formats::{Error, failure};
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponsePartition as Partition;
 use std::collections::BTreeMap;
@@ -104,7 +105,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
     execute(args).map_err(|problem| {
         // Kafka's tool prints errors to standard output.
         print(&format!("Error while executing topic command : {problem}\n"));
-        String::new()
+        already_printed()
     })
 }
 
@@ -132,16 +133,16 @@ fn execute(args: &Args) -> ToolResult {
     if args.delete { delete(&mut client, &names) } else { alter(&mut client, args, &names) }
 }
 
-fn missing(args: &Args) -> String {
+fn missing(args: &Args) -> Error {
     match (&args.topic, &args.topic_id) {
-        (Some(topic), _) => format!("Topic '{topic}' does not exist as expected"),
-        (None, Some(id)) => format!("TopicId '{id}' does not exist as expected"),
-        (None, None) => "There are no topics".to_owned(),
+        (Some(topic), _) => failure!("Topic '{topic}' does not exist as expected"),
+        (None, Some(id)) => failure!("TopicId '{id}' does not exist as expected"),
+        (None, None) => "There are no topics".into(),
     }
 }
 
 /// Returns the ids of the selected topics, by name.
-fn matching(client: &mut Client, args: &Args) -> Result<BTreeMap<String, TopicId>, String> {
+fn matching(client: &mut Client, args: &Args) -> Result<BTreeMap<String, TopicId>, Error> {
     let list = args.topic.as_deref().map(IncludeList::new).transpose()?;
     let mut found = BTreeMap::new();
     for (name, topic) in client.metadata(None)?.topics {
@@ -157,17 +158,18 @@ fn matching(client: &mut Client, args: &Args) -> Result<BTreeMap<String, TopicId
 }
 
 /// Parses `1:2,2:3` to the brokers of each partition.
-fn assignments(list: &str) -> Result<Vec<Vec<BrokerId>>, String> {
-    let broker =
-        |b: &str| b.trim().parse().map(BrokerId).map_err(|_| format!("--replica-assignment: {b:?} is not a broker id"));
+fn assignments(list: &str) -> Result<Vec<Vec<BrokerId>>, Error> {
+    let broker = |b: &str| {
+        b.trim().parse().map(BrokerId).map_err(|_| failure!("--replica-assignment: {b:?} is not a broker id"))
+    };
     let partitions: Vec<Vec<BrokerId>> =
         list.split(',').map(|p| p.split(':').map(broker).collect()).collect::<Result<_, _>>()?;
     for (index, brokers) in partitions.iter().enumerate() {
         if !repeated(brokers.iter().map(|b| b.0.to_string())).is_empty() {
-            return Err(format!("Partition replica lists may not contain duplicate entries: partition {index}"));
+            return Err(failure!("Partition replica lists may not contain duplicate entries: partition {index}"));
         }
         if brokers.len() != partitions[0].len() {
-            return Err(format!("Partition {index} has different replication factor: {}", brokers.len()));
+            return Err(failure!("Partition {index} has different replication factor: {}", brokers.len()));
         }
     }
     Ok(partitions)
@@ -187,7 +189,7 @@ fn create(client: &mut Client, args: &Args) -> ToolResult {
     };
     if let Some(list) = &args.replica_assignment {
         if args.partitions.is_some() {
-            return Err("--replica-assignment determines the number of partitions: remove --partitions".to_owned());
+            return Err("--replica-assignment determines the number of partitions: remove --partitions".into());
         }
         topic.assignments = assignments(list)?;
         (topic.partitions, topic.replicas) = (-1, -1);
@@ -202,7 +204,7 @@ fn create(client: &mut Client, args: &Args) -> ToolResult {
         match topic.error_code {
             0 => print(&format!("Created topic {name}.\n")),
             TOPIC_ALREADY_EXISTS if args.if_not_exists => {}
-            code => return Err(error_message(code, topic.error_message.as_ref())),
+            code => return Err(Error::refused(code, error_message(code, topic.error_message.as_ref()))),
         }
     }
     Ok(())
@@ -229,10 +231,10 @@ fn alter(client: &mut Client, args: &Args, names: &[String]) -> ToolResult {
 
 fn delete(client: &mut Client, names: &[String]) -> ToolResult {
     let results = Admin::new(client).delete_topics(names)?;
-    Ok(results.iter().try_for_each(|r| check_code(r.error_code, r.error_message.as_ref()))?)
+    results.iter().try_for_each(|r| check_code(r.error_code, r.error_message.as_ref()))
 }
 
-fn partitions_of(client: &mut Client, name: &str) -> Result<Vec<Partition>, String> {
+fn partitions_of(client: &mut Client, name: &str) -> Result<Vec<Partition>, Error> {
     let found = describe_topics(client, &[name.to_owned()], PARTITIONS_MAX)?;
     Ok(found.into_iter().flat_map(|t| t.partitions).collect())
 }
@@ -242,7 +244,7 @@ fn settings(
     client: &mut Client,
     names: &[String],
     with_defaults: bool,
-) -> Result<BTreeMap<String, Vec<(String, String)>>, String> {
+) -> Result<BTreeMap<String, Vec<(String, String)>>, Error> {
     let mut found = BTreeMap::new();
     for result in Admin::new(client).describe_configs(Kind::Topic, names, Some(&[]), Extra::Nothing)? {
         check_code(result.error_code, result.error_message.as_ref())?;
@@ -282,7 +284,7 @@ fn describe(client: &mut Client, args: &Args) -> ToolResult {
     for topic in describe_topics(client, &names, args.partition_size_limit_per_response)? {
         let name = topic.name.as_ref().map(|n| n.0.to_string()).unwrap_or_default();
         if topic.error_code != 0 {
-            return Err(format!("{name}: {}", error_message(topic.error_code, None)));
+            return Err(Error::refused(topic.error_code, error_message(topic.error_code, None)).about(name));
         }
         let own = settings.get(&name).map_or(&[][..], Vec::as_slice);
         if args.topics_with_overrides && own.is_empty() {

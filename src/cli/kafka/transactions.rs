@@ -7,8 +7,9 @@ use super::{ToolResult, print};
 use crate::table::tabbed;
 use crate::transaction;
 use clap::{Parser, Subcommand};
+use coreline_client::now_ms;
 use coreline_client::transactions::{Abort, Filter, Transactions};
-use coreline_client::{Trouble, now_ms};
+use coreline_formats::{Error, failure};
 
 /// Print the state of transactions and producers, and abort hanging transactions.
 #[derive(Debug, Parser)]
@@ -110,9 +111,9 @@ pub(super) fn run(args: &Args) -> ToolResult {
             let what = format!("Failed to describe transaction state of transactional-id `{transactional_id}`");
             let found = cluster.describe(transactional_id).map_err(failed(&what))?;
             let unknown = || {
-                failed(&what)(Trouble::Lasting(format!(
+                failed(&what)(failure!(
                     "DescribeTransactions request for transactionalId `{transactional_id}` failed because the ID could not be found"
-                )))
+                ))
             };
             let row = transaction::description_row(&found.ok_or_else(unknown)?, now_ms());
             print(&tabbed(&transaction::DESCRIBE, &[row]));
@@ -126,10 +127,10 @@ pub(super) fn run(args: &Args) -> ToolResult {
         Command::Abort { topic, partition, start_offset, producer_id, producer_epoch, coordinator_epoch } => {
             let at = (topic.clone(), *partition);
             let abort = match (start_offset, producer_id) {
-                (None, None) => return Err("The transaction to abort must be identified either with --start-offset (for brokers on 3.0 or above) or with --producer-id, --producer-epoch, and --coordinator-epoch (for older brokers)".to_owned()),
+                (None, None) => return Err("The transaction to abort must be identified either with --start-offset (for brokers on 3.0 or above) or with --producer-id, --producer-epoch, and --coordinator-epoch (for older brokers)".into()),
                 (Some(offset), _) => {
                     let what = format!("Failed to validate producer state for partition {topic}-{partition}");
-                    let none = || format!("Could not find any open transactions starting at offset {offset} on partition {topic}-{partition}");
+                    let none = || failure!("Could not find any open transactions starting at offset {offset} on partition {topic}-{partition}");
                     cluster.open_at(&at, *offset).map_err(failed(&what))?.ok_or_else(none)?
                 }
                 (None, Some(producer_id)) => Abort {
@@ -144,10 +145,10 @@ pub(super) fn run(args: &Args) -> ToolResult {
         }
         Command::FindHanging { broker_id, max_transaction_timeout, topic, partition } => {
             if topic.is_none() && broker_id.is_none() {
-                return Err("The `find-hanging` command requires either --topic or --broker-id to limit the scope of the search".to_owned());
+                return Err("The `find-hanging` command requires either --topic or --broker-id to limit the scope of the search".into());
             }
             if partition.is_some() && topic.is_none() {
-                return Err("The --partition argument requires --topic to be provided".to_owned());
+                return Err("The --partition argument requires --topic to be provided".into());
             }
             let partitions = match (topic, partition) {
                 (Some(topic), Some(partition)) => vec![(topic.clone(), *partition)],
@@ -168,6 +169,6 @@ pub(super) fn run(args: &Args) -> ToolResult {
 }
 
 /// Formats an error like Kafka's tool.
-fn failed(what: &str) -> impl Fn(Trouble) -> String + '_ {
-    move |why| format!("{what}: {why}.")
+fn failed(what: &str) -> impl Fn(Error) -> Error + '_ {
+    move |error| error.reworded(|why| format!("{what}: {why}."))
 }

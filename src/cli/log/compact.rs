@@ -8,6 +8,7 @@ use crate::backup;
 use crate::terminal::{self, Progress};
 use coreline_client::leaders::Leaders;
 use coreline_client::{Admin, error_name, error_reason};
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::compact_topic::{COPY_IN_BACKUPS, COPY_IN_DISABLED_BACKUPS, CompactedPartition};
@@ -19,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// The time between two requests for the progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-pub(super) fn run(args: &CompactArgs) -> Result<bool, String> {
+pub(super) fn run(args: &CompactArgs) -> Result<bool, Error> {
     let cluster = Leaders::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?;
     let mut compaction = Compaction::new(cluster, &args.topic, &args.partitions, !args.dry_run.is_on)?;
     // The broker checks the policy only when it begins.
@@ -69,7 +70,7 @@ pub(super) fn run(args: &CompactArgs) -> Result<bool, String> {
 /// operator has accepted what stays.
 fn erase_from_backups(args: &CompactArgs, topic: TopicId) -> bool {
     let renewed = match args.no_wait {
-        true => Err("that needs the command without --no-wait".to_owned()),
+        true => Err("that needs the command without --no-wait".into()),
         false => backup::create::take(&args.common, Some(topic), args.timeout),
     };
     match &renewed {

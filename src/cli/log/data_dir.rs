@@ -10,6 +10,7 @@ use coreline_cluster::controller::salvage::readable_image;
 use coreline_formats::ids::{PartitionId, PartitionIndex};
 use coreline_formats::log::partition_metadata;
 use coreline_formats::log::segment::{FileKind, parse_file_name};
+use coreline_formats::{Error, failure};
 use std::collections::HashMap;
 use std::fs::{self, File, OpenOptions};
 use std::hash::{BuildHasher, RandomState};
@@ -26,14 +27,14 @@ pub(crate) const META_PROPERTIES: &str = "meta.properties";
 ///
 /// # Errors
 /// The directory is one of Apache Kafka, or the file cannot be read or is damaged.
-pub(crate) fn properties(data_dir: &Path) -> Result<Option<MetaProperties>, String> {
-    let failed = |e: io::Error| format!("Error loading {}: {e}", data_dir.join(META_PROPERTIES).display());
+pub(crate) fn properties(data_dir: &Path) -> Result<Option<MetaProperties>, Error> {
+    let failed = |e: io::Error| failure!("Error loading {}: {e}", data_dir.join(META_PROPERTIES).display());
     let found = properties_of_any(data_dir);
     if !matches!(found, Ok(None))
         && !has_log(&names(&data_dir.join(METADATA)).map_err(failed)?)
         && let Some(problem) = check_owner(data_dir, &names(data_dir).map_err(failed)?)
     {
-        return Err(problem);
+        return Err(problem.into());
     }
     found
 }
@@ -43,9 +44,9 @@ pub(crate) fn properties(data_dir: &Path) -> Result<Option<MetaProperties>, Stri
 ///
 /// # Errors
 /// The file cannot be read or is damaged.
-pub(crate) fn properties_of_any(data_dir: &Path) -> Result<Option<MetaProperties>, String> {
+pub(crate) fn properties_of_any(data_dir: &Path) -> Result<Option<MetaProperties>, Error> {
     let path = data_dir.join(META_PROPERTIES);
-    let failed = |e: &dyn std::fmt::Display| format!("Error loading {}: {e}", path.display());
+    let failed = |e: &dyn std::fmt::Display| failure!("Error loading {}: {e}", path.display());
     let Some(file) = read_if_there(&path).map_err(|e| failed(&e))? else { return Ok(None) };
     MetaProperties::parse(&file).map(Some).map_err(|e| failed(&e))
 }
@@ -70,8 +71,8 @@ pub(crate) fn names(directory: &Path) -> io::Result<Vec<String>> {
 
 /// Returns a name in a directory that is neither the file system's, nor left by an interrupted command; `None` if the
 /// directory is missing or counts as empty.
-pub(crate) fn first_content(directory: &Path) -> Result<Option<String>, String> {
-    let names = names(directory).map_err(|e| format!("{}: {e}", directory.display()))?;
+pub(crate) fn first_content(directory: &Path) -> Result<Option<String>, Error> {
+    let names = names(directory).map_err(|e| failure!("{}: {e}", directory.display()))?;
     Ok(names.into_iter().find(|name| !["lost+found", ".lock", "meta.tmp"].contains(&name.as_str())))
 }
 
@@ -114,18 +115,18 @@ pub(super) fn partitions(data_dir: &Path) -> io::Result<HashMap<PartitionId, Pat
 }
 
 /// Locks the data directory, so that no node can start on it until the lock is dropped.
-pub(crate) fn lock(data_dir: &Path) -> Result<File, String> {
+pub(crate) fn lock(data_dir: &Path) -> Result<File, Error> {
     let path = data_dir.join(".lock");
     let lock = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
-    let lock = lock.map_err(|e| format!("{}: {e}", path.display()))?;
+    let lock = lock.map_err(|e| failure!("{}: {e}", path.display()))?;
     match lock.try_lock() {
         Ok(()) => Ok(lock),
-        Err(_) => Err(format!("{}: a node is running on this directory; stop it first", data_dir.display())),
+        Err(_) => Err(failure!("{}: a node is running on this directory; stop it first", data_dir.display())),
     }
 }
 
 /// As [`lock`], but a dry run does not create the lock file: without one, no node is running there.
-pub(crate) fn lock_unless_new(data_dir: &Path, dry_run: DryRun) -> Result<Option<File>, String> {
+pub(crate) fn lock_unless_new(data_dir: &Path, dry_run: DryRun) -> Result<Option<File>, Error> {
     (!dry_run.is_on || data_dir.join(".lock").exists()).then(|| lock(data_dir)).transpose()
 }
 

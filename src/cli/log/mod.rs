@@ -160,7 +160,7 @@ pub(crate) fn run(args: &LogArgs) -> ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(problem) => {
-            super::print_error(&problem);
+            super::print_error(problem.message());
             ExitCode::from(2)
         }
     }

@@ -32,6 +32,7 @@ use coreline_formats::log::journal::{FrameHeader, Lap, decode_frame};
 use coreline_formats::log::log_start;
 use coreline_formats::log::segment::{FileKind, file_name};
 use coreline_formats::protocol::topic_name::SET_ASIDE;
+use coreline_formats::{Error, failure};
 use serde_json::json;
 use std::collections::hash_map::RandomState;
 use std::collections::{BTreeMap, HashMap};
@@ -80,14 +81,14 @@ impl Report {
     }
 }
 
-pub(super) fn run(args: &SalvageArgs) -> Result<bool, String> {
-    let path = std::path::absolute(&args.path).map_err(|e| format!("{}: {e}", args.path.display()))?;
+pub(super) fn run(args: &SalvageArgs) -> Result<bool, Error> {
+    let path = std::path::absolute(&args.path).map_err(|e| failure!("{}: {e}", args.path.display()))?;
     let name = |path: &Path| path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     let parent = path.parent().unwrap_or(&path);
     let is_journal = name(parent) == "journal" && name(&path).starts_with("shard-");
     let data_dir = if is_journal { parent.parent() } else { (name(&path) == METADATA).then_some(parent) };
     let Some(data_dir) = data_dir.filter(|dir| NodeDirectories::of(dir).metadata.join(METADATA).is_dir()) else {
-        return Err(format!(
+        return Err(failure!(
             "{}: expected DIR/journal/shard-NNNN or DIR/{METADATA}, where DIR is the data directory of a node",
             path.display()
         ));
@@ -96,7 +97,7 @@ pub(super) fn run(args: &SalvageArgs) -> Result<bool, String> {
     let done = with_clock(None, || {
         if is_journal { journal(data_dir, &path, args.dry_run) } else { metadata(data_dir, &path, args.dry_run) }
     });
-    let report = done.map_err(|e| format!("{}: {e}", path.display()))?;
+    let report = done.map_err(|e| failure!("{}: {e}", path.display()))?;
     terminal::print(&if args.json { report.json() } else { report.text() })?;
     Ok(true)
 }

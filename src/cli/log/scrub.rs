@@ -3,11 +3,12 @@
 use crate::CommonArgs;
 use crate::dry_run::DryRun;
 use crate::terminal::{self, Progress};
-use coreline_client::error_reason;
 use coreline_client::in_words::{counted, not_hosted, printable};
 use coreline_client::leaders::Leaders;
+use coreline_client::refused_with_reason;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::scrub::{ScrubRequest, ScrubResponse, VERSION};
+use coreline_formats::{Error, failure};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -28,9 +29,9 @@ pub(super) struct ScrubArgs {
     dry_run: DryRun,
 }
 
-type Outcome = Result<ScrubResponse, String>;
+type Outcome = Result<ScrubResponse, Error>;
 
-pub(super) fn run(args: &ScrubArgs) -> Result<bool, String> {
+pub(super) fn run(args: &ScrubArgs) -> Result<bool, Error> {
     let mut cluster = Leaders::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?;
     let mut request = ScrubRequest::new(args.topic.as_deref().unwrap_or_default(), -1, !args.dry_run.is_on);
     let brokers = brokers(&mut cluster, args)?;
@@ -45,7 +46,7 @@ pub(super) fn run(args: &ScrubArgs) -> Result<bool, String> {
         for (id, outcome) in &mut all {
             let Ok(ScrubResponse { broker_epoch, pending: 1.., .. }) = *outcome else { continue };
             let is_same = |state: ScrubResponse| {
-                (state.broker_epoch == broker_epoch).then_some(state).ok_or("it has restarted".to_owned())
+                (state.broker_epoch == broker_epoch).then_some(state).ok_or_else(|| Error::from("it has restarted"))
             };
             *outcome = ask(&mut cluster, *id, &request).and_then(is_same);
         }
@@ -59,14 +60,14 @@ pub(super) fn run(args: &ScrubArgs) -> Result<bool, String> {
 }
 
 /// Returns the brokers to ask, also those that are down.
-fn brokers(cluster: &mut Leaders, args: &ScrubArgs) -> Result<BTreeSet<i32>, String> {
+fn brokers(cluster: &mut Leaders, args: &ScrubArgs) -> Result<BTreeSet<i32>, Error> {
     let names = args.topic.as_deref().map(|name| [name]);
     let metadata = cluster.refresh(names.as_ref().map(|names| &names[..]))?;
     if let Some(name) = &args.topic {
         match metadata.topics.get(name).map_or(ErrorCode::UnknownTopicOrPartition, |topic| topic.error_code.into()) {
             ErrorCode::None => {}
-            ErrorCode::UnknownTopicOrPartition => return Err(not_hosted("topic", name)),
-            code => return Err(error_reason(code.code(), None)),
+            ErrorCode::UnknownTopicOrPartition => return Err(not_hosted("topic", name).into()),
+            code => return Err(refused_with_reason(code.code(), None)),
         }
     }
     let mut ids: BTreeSet<i32> = metadata.topics.values().flat_map(|topic| topic.replicas.concat()).collect();
@@ -78,8 +79,8 @@ fn brokers(cluster: &mut Leaders, args: &ScrubArgs) -> Result<BTreeSet<i32>, Str
 fn ask(cluster: &mut Leaders, broker: i32, request: &ScrubRequest) -> Outcome {
     cluster.cluster().address_of(broker).ok_or("it is down, or no broker of this cluster")?;
     let response = cluster.client(broker)?.call_version(request, VERSION);
-    let response = response.map_err(|error| format!("{error} (it has failed, or is not Coreline 0.5.0 or later)"))?;
-    if response.error_code == 0 { Ok(response) } else { Err(error_reason(response.error_code, None)) }
+    let response = response.map_err(|error| failure!("{error} (it has failed, or is not Coreline 0.5.0 or later)"))?;
+    if response.error_code == 0 { Ok(response) } else { Err(refused_with_reason(response.error_code, None)) }
 }
 
 fn to_text(broker: i32, outcome: &Outcome, is_dry_run: bool) -> String {
@@ -101,5 +102,5 @@ fn to_json((broker, outcome): (&i32, &Outcome)) -> Value {
     let findings =
         findings.map(|((topic, index), message)| json!({ "topic": topic, "partition": index, "message": message }));
     json!({ "broker": broker, "replicas": outcome.as_ref().ok().map(|state| state.replicas),
-        "findings": Value::from_iter(findings), "error": outcome.as_ref().err() })
+        "findings": Value::from_iter(findings), "error": outcome.as_ref().err().map(Error::message) })
 }

@@ -17,6 +17,7 @@ use coreline_formats::log::segment::{FileKind, parse_file_name};
 use coreline_formats::protocol::topic_name::{
     BROKER_ENTRIES, STRAY_SUFFIX, directory_aside, parse_directory, parse_directory_aside,
 };
+use coreline_formats::{Error, failure};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -114,7 +115,7 @@ impl Fate {
     }
 }
 
-pub(super) fn run(args: &StrayArgs) -> Result<bool, String> {
+pub(super) fn run(args: &StrayArgs) -> Result<bool, Error> {
     let said = match &args.action {
         Action::List { directory, json } => list(directory, *json)?,
         Action::Adopt { directory, stray, partition, json, dry_run } => {
@@ -164,11 +165,11 @@ struct Known {
 }
 
 impl Known {
-    fn read(directory: &Path) -> Result<Self, String> {
+    fn read(directory: &Path) -> Result<Self, Error> {
         let directories = NodeDirectories::of(directory);
         let image = topics(&directories.metadata);
         if image.cluster_id.is_empty() {
-            return Err(format!("{}: expected the data directory of a broker", directory.display()));
+            return Err(failure!("{}: expected the data directory of a broker", directory.display()));
         }
         let node = properties(directory).ok().flatten().map(|properties| BrokerId(properties.node_id));
         Ok(Self { image, node, directories })
@@ -235,9 +236,9 @@ fn logs(directory: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
     Ok(logs)
 }
 
-fn list(directory: &Path, as_json: bool) -> Result<String, String> {
+fn list(directory: &Path, as_json: bool) -> Result<String, Error> {
     let stray_directories =
-        stray_directories(directory, &Known::read(directory)?).map_err(|e| format!("{}: {e}", directory.display()))?;
+        stray_directories(directory, &Known::read(directory)?).map_err(|e| failure!("{}: {e}", directory.display()))?;
     if as_json {
         let one = |s: &Stray| {
             json!({ "directory": s.name, "topic": s.of.0, "partition": s.of.1, "old_replica": s.is_old_replica, "segments": s.segments, "bytes": s.bytes,
@@ -283,20 +284,20 @@ fn in_words(directory: &Path, strays: &[Stray]) -> String {
     text
 }
 
-fn adopt(directory: &Path, stray: &str, partition: Option<&str>, dry_run: DryRun) -> Result<Adopted, String> {
+fn adopt(directory: &Path, stray: &str, partition: Option<&str>, dry_run: DryRun) -> Result<Adopted, Error> {
     let known = Known::read(directory)?;
     let _lock = lock(directory)?;
     if !ended_cleanly(directory) {
-        return Err(format!(
+        return Err(failure!(
             "{}: the node was not shut down cleanly, so its journal may contain records of that partition; start it, \
              shut it down with SIGTERM, and try again",
             directory.display()
         ));
     }
     let stray_directories =
-        stray_directories(directory, &known).map_err(|e| format!("{}: {e}", directory.display()))?;
+        stray_directories(directory, &known).map_err(|e| failure!("{}: {e}", directory.display()))?;
     let source = stray_directories.iter().find(|s| s.name == stray).ok_or_else(|| {
-        format!(
+        failure!(
             "{stray}: expected the name of a directory that `coreline log stray list {}` prints",
             directory.display()
         )
@@ -304,27 +305,27 @@ fn adopt(directory: &Path, stray: &str, partition: Option<&str>, dry_run: DryRun
     let target = partition.map_or_else(|| format!("{}-{}", source.of.0, source.of.1), str::to_owned);
     let id = find_partition(&known, &target)?;
     if let Some(other) = known.directories.directory_of(id).filter(|_| !known.directories.may_hold(directory)(id)) {
-        return Err(format!("{target} is in the log directory {other}: move {stray} there, and adopt it there"));
+        return Err(failure!("{target} is in the log directory {other}: move {stray} there, and adopt it there"));
     }
     let done = adopt_records(directory, &source.name, &target, id.topic, dry_run);
-    done.map_err(|e| format!("{stray}: {e}"))
+    done.map_err(|e| failure!("{stray}: {e}"))
 }
 
 /// Returns the partition that gets the records; an error if the partition does not exist, or has a
 /// replica on another node.
-fn find_partition(known: &Known, target: &str) -> Result<PartitionId, String> {
+fn find_partition(known: &Known, target: &str) -> Result<PartitionId, Error> {
     let (topic, index) = parse_directory(target)
         .filter(|_| !BROKER_ENTRIES.contains(&target))
-        .ok_or_else(|| format!("--partition {target}: expected a topic and a partition, such as orders-0"))?;
+        .ok_or_else(|| failure!("--partition {target}: expected a topic and a partition, such as orders-0"))?;
     if let Some(named) = known.image.topic(topic).filter(|named| named.directory != named.name) {
         let directory = &named.directory;
-        return Err(format!(
+        return Err(failure!(
             "the topic {topic} has directories with another name: use --partition {directory}-{index}"
         ));
     }
     let found = known.image.topic_in_directory(topic).and_then(|topic| Some((topic.id, topic.partition(index)?)));
     let (id, partition) = found.ok_or_else(|| {
-        format!(
+        failure!(
             "{}; start the broker, run `coreline topic create {topic} \
              --partitions {}`, stop the broker, and try again, or specify another partition with --partition TOPIC-N",
             not_found("partition", target),
@@ -332,7 +333,7 @@ fn find_partition(known: &Known, target: &str) -> Result<PartitionId, String> {
         )
     })?;
     if let Some(node) = known.node.filter(|_| partition.replicas.len() > 1) {
-        return Err(format!(
+        return Err(failure!(
             "{target} has {} replicas: another one could become its leader, and the adopted records would be lost. Create \
              a topic with `kafka-topics --create --replica-assignment {node}`, specify it with --partition TOPIC-0, and \
              add replicas afterwards",
@@ -342,7 +343,7 @@ fn find_partition(known: &Known, target: &str) -> Result<PartitionId, String> {
     if known.is_here(partition) {
         return Ok(PartitionId { topic: id, index: PartitionIndex(index) });
     }
-    Err(format!(
+    Err(failure!(
         "partition {index} of topic {topic} is on node {}, and these records are on another node: specify a \
          partition of this node with --partition TOPIC-N",
         partition.leader

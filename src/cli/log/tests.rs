@@ -398,10 +398,10 @@ fn salvage_keeps_intact_entries_and_the_old_files() {
         |path: &Path| salvage::run(&SalvageArgs { path: path.to_owned(), json: false, dry_run: DryRun::default() });
     let directory = |n: usize| paths[n].parent().expect("a directory");
     for path in [node.path(), &paths[0], Path::new("/nowhere/journal/shard-0000")] {
-        assert!(run(path).expect_err("not what a node names").contains("expected DIR/journal/shard-NNNN"));
+        assert!(run(path).expect_err("not what a node names").message().contains("expected DIR/journal/shard-NNNN"));
     }
     let lock = data_dir::lock(node.path()).expect("nobody has it");
-    assert!(run(directory(0)).expect_err("in use").contains("a node is running on this directory"));
+    assert!(run(directory(0)).expect_err("in use").message().contains("a node is running on this directory"));
     drop(lock);
     for (n, path) in paths.iter().enumerate() {
         let before = fs::read(path).expect("the file");
@@ -447,7 +447,10 @@ fn salvage_does_not_take_what_a_newer_version_wrote_for_damage() {
         let (before, directory) = (fs::read(path).expect("the file"), path.parent().expect("a directory"));
         let args = SalvageArgs { path: directory.to_owned(), json: true, dry_run: DryRun::default() };
         let refused = salvage::run(&args).expect_err("a newer version wrote it");
-        assert!(refused.contains("newer Coreline") && refused.contains("Nothing was changed"), "{refused}");
+        assert!(
+            refused.message().contains("newer Coreline") && refused.message().contains("Nothing was changed"),
+            "{refused}"
+        );
         assert_eq!(fs::read(path).expect("the file"), before);
         assert!(!directory.join("salvaged.tmp").exists() && !node.path().join("set-aside").exists());
     }

@@ -16,7 +16,6 @@ use super::CommonArgs;
 use crate::client_config::security_of_file;
 use crate::dry_run::DryRun;
 use crate::units::{duration, size};
-use coreline_client::Trouble;
 use coreline_client::in_words::not_found;
 use coreline_client::mirrors::{alter, describe, describe_as};
 use coreline_cluster::controller::mirrors::LinkChange;
@@ -24,6 +23,7 @@ use coreline_cluster::controller::mirrors::applications::Application;
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, MirrorRow, SecuritySettings, TopicRow, flag};
+use coreline_formats::{Error, failure};
 use coreline_mirror::options::Options;
 use coreline_mirror::report::Details;
 use std::path::{Path, PathBuf};
@@ -327,22 +327,22 @@ impl FilterArgs {
     }
 }
 
-fn parse_throttle(text: &str) -> Result<i64, String> {
-    i64::try_from(size::<u64>(text)?).map_err(|_| "the size is too large".to_owned())
+fn parse_throttle(text: &str) -> Result<i64, Error> {
+    i64::try_from(size::<u64>(text)?).map_err(|_| "the size is too large".into())
 }
 
 fn flags(bits: &[(bool, i32)]) -> i32 {
     bits.iter().filter(|(is_set, _)| *is_set).map(|(_, bit)| bit).sum()
 }
 
-fn security(file: Option<&Path>) -> Result<SecuritySettings, String> {
+fn security(file: Option<&Path>) -> Result<SecuritySettings, Error> {
     Ok(SecuritySettings {
         entries: security_of_file(file)?.into_iter().map(|(key, value)| (key, value.into())).collect(),
     })
 }
 
 impl LinkArgs {
-    fn request(&self) -> Result<AlterMirrorRequest, String> {
+    fn request(&self) -> Result<AlterMirrorRequest, Error> {
         Ok(AlterMirrorRequest {
             source: self.from.clone(),
             security: security(self.source_config.as_deref())?,
@@ -364,7 +364,7 @@ impl LinkArgs {
 ///
 /// # Errors
 /// Returns a message for the user if a cluster cannot be reached or refuses the command, or if `verify` finds a difference.
-pub(crate) fn run(args: &MirrorArgs) -> Result<String, String> {
+pub(crate) fn run(args: &MirrorArgs) -> Result<String, Error> {
     let lacks_source_config = match &args.command {
         Command::Plan(link) | Command::Create { link, .. } | Command::Reverse { link, .. } => {
             link.source_config.is_none()
@@ -372,20 +372,18 @@ pub(crate) fn run(args: &MirrorArgs) -> Result<String, String> {
         Command::Alter { from, source_config, .. } => from.is_some() && source_config.is_none(),
         _ => false,
     };
-    execute(args).map_err(|why| {
-        if lacks_source_config && args.common.config.has_file() {
-            format!(
-                "{why}\nNote: --command-config is for the connection to this cluster ({}). If the file has the settings for the \
-                 source, pass it as --source-config.",
-                args.common.bootstrap_server
-            )
-        } else {
-            why
-        }
-    })
+    let with_note = |why: &str| {
+        format!(
+            "{why}\nNote: --command-config is for the connection to this cluster ({}). If the file has the settings for the \
+             source, pass it as --source-config.",
+            args.common.bootstrap_server
+        )
+    };
+    let may_be_mixed_up = lacks_source_config && args.common.config.has_file();
+    execute(args).map_err(|why| if may_be_mixed_up { why.reworded(with_note) } else { why })
 }
 
-fn execute(MirrorArgs { command, common }: &MirrorArgs) -> Result<String, String> {
+fn execute(MirrorArgs { command, common }: &MirrorArgs) -> Result<String, Error> {
     let wait = match command {
         Command::Promote { timeout, .. } | Command::Reverse { timeout, .. } => *timeout,
         _ => Duration::ZERO,
@@ -448,19 +446,16 @@ pub(crate) fn is_read_only(topic: &TopicRow) -> bool {
     !["promoted", "reversed"].contains(&topic.state.as_str())
 }
 
-fn missing(name: &str) -> String {
-    not_found("mirror", name) + "; 'coreline mirror list' shows all mirrors"
+fn missing(name: &str) -> Error {
+    failure!("{}; 'coreline mirror list' shows all mirrors", not_found("mirror", name))
 }
 
 /// Explains why a request about a mirror has failed.
-fn explained(name: &str, why: Trouble) -> String {
-    match why {
-        Trouble::Refused(code, _) if code == ErrorCode::ResourceNotFound.code() => missing(name),
-        other => other.into(),
-    }
+fn explained(name: &str, why: Error) -> Error {
+    if why.has_code(ErrorCode::ResourceNotFound) { missing(name) } else { why }
 }
 
-fn describe_one(client: &mut Client, name: &str) -> Result<(MirrorRow, Details), String> {
+fn describe_one(client: &mut Client, name: &str) -> Result<(MirrorRow, Details), Error> {
     let found = describe_as::<Details>(client, name).map_err(|why| explained(name, why))?;
     found.into_iter().find(|(mirror, _)| mirror.name == name).ok_or_else(|| missing(name))
 }

@@ -4,11 +4,12 @@
 use super::{describe_one, is_read_only};
 use coreline_client::in_words::not_found;
 use coreline_client::mirrors::{alter, ask};
-use coreline_client::{Trouble, now_ms};
+use coreline_client::now_ms;
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, MirrorRow, TopicRow, flag};
+use coreline_formats::{Error, failure};
 use coreline_mirror::options::Options;
 use coreline_mirror::source_activity::Preview;
 
@@ -18,7 +19,7 @@ pub(super) fn of(
     action: Action,
     request: AlterMirrorRequest,
     options: &Options,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, Error> {
     let name = &request.name;
     let mut ask = |action: Action| alter(client, &options.request(action, request.clone()));
     let (mut lines, last) = match action {
@@ -40,24 +41,23 @@ pub(super) fn of_promotion(
     client: &mut Client,
     mut request: AlterMirrorRequest,
     options: &Options,
-) -> Result<(Vec<String>, Preview), String> {
+) -> Result<(Vec<String>, Preview), Error> {
     let (mirror, _) = describe_one(client, &request.name)?;
     let mut preview = Preview::default();
     match ask(client, &options.request(Action::CheckPromote, request.clone())) {
         Ok(response) => {
             preview = serde_json::from_slice(&response.preview.0)
-                .map_err(|error| format!("cannot read the preview: {error}"))?;
+                .map_err(|error| failure!("cannot read the preview: {error}"))?;
         }
         // The topics can be checked with an older broker, and with no more than the Describe permission.
-        Err(Trouble::Refused(code, why))
+        Err(why)
             if *options == Options::default()
-                && [ErrorCode::UnsupportedVersion, ErrorCode::ClusterAuthorizationFailed]
-                    .map(ErrorCode::code)
-                    .contains(&code) =>
+                && (why.has_code(ErrorCode::UnsupportedVersion)
+                    || why.has_code(ErrorCode::ClusterAuthorizationFailed)) =>
         {
             preview.not_checked.insert(format!("who uses the topics at the source. {why}"));
         }
-        Err(why) => return Err(why.into()),
+        Err(why) => return Err(why),
     }
     request.topics.extend(preview.application.iter().flat_map(|application| application.topics.clone()));
     let has_topics = preview.application.is_none() || !request.topics.is_empty();
@@ -68,22 +68,22 @@ pub(super) fn of_promotion(
     Ok((lines, preview))
 }
 
-fn of_existing(mirror: &MirrorRow, action: Action, request: &AlterMirrorRequest) -> Result<Vec<String>, String> {
+fn of_existing(mirror: &MirrorRow, action: Action, request: &AlterMirrorRequest) -> Result<Vec<String>, Error> {
     let name = &mirror.name;
     let is_chosen = |topic: &&TopicRow| request.topics.is_empty() || request.topics.contains(&topic.name);
     let read_only: Vec<&TopicRow> =
         mirror.topics.iter().filter(|topic| is_read_only(topic)).filter(is_chosen).collect();
     if let Some(other) = request.topics.iter().find(|name| mirror.topics.iter().all(|topic| topic.name != **name)) {
-        return Err(format!("{} in mirror {name}", not_found("topic", other)));
+        return Err(failure!("{} in mirror {name}", not_found("topic", other)));
     }
     match action {
         Action::Pause | Action::Resume if mirror.state == "promoted" => {
-            Err(format!("Mirror '{name}' was promoted. Delete it once the source is no longer used."))
+            Err(failure!("Mirror '{name}' was promoted. Delete it once the source is no longer used."))
         }
         Action::Pause => Ok(vec![format!("Would pause mirror {name}.")]),
         Action::Resume => Ok(vec![format!("Would resume mirror {name}.")]),
         Action::Promote if mirror.state == "paused" && request.flags & flag::FORCE == 0 => {
-            Err(format!("Mirror '{name}' is paused. Resume it, or use --force, which can lose records."))
+            Err(failure!("Mirror '{name}' is paused. Resume it, or use --force, which can lose records."))
         }
         Action::Promote if read_only.is_empty() => Ok(vec!["No topic is left to promote.".to_owned()]),
         Action::Promote => {
@@ -95,7 +95,7 @@ fn of_existing(mirror: &MirrorRow, action: Action, request: &AlterMirrorRequest)
             Ok(read_only.iter().map(line).collect())
         }
         Action::Delete => match read_only.first() {
-            Some(topic) if request.flags & flag::DELETE_TOPICS == 0 => Err(format!(
+            Some(topic) if request.flags & flag::DELETE_TOPICS == 0 => Err(failure!(
                 "Mirror '{name}' still has read-only topics, such as {}. Promote them, or delete them with --delete-topics.",
                 topic.name
             )),
@@ -113,15 +113,15 @@ fn of_existing(mirror: &MirrorRow, action: Action, request: &AlterMirrorRequest)
 }
 
 /// Refuses a topic that the brokers would not promote with these flags.
-fn check_promotion(TopicRow { name, state, note, .. }: &TopicRow, flags: i32) -> Result<(), String> {
+fn check_promotion(TopicRow { name, state, note, .. }: &TopicRow, flags: i32) -> Result<(), Error> {
     match (state.as_str(), note) {
-        ("rewinding", _) => Err(format!("Topic {name} is still being rewound. See `coreline mirror describe`.")),
+        ("rewinding", _) => Err(failure!("Topic {name} is still being rewound. See `coreline mirror describe`.")),
         _ if flags & flag::FORCE != 0 => Ok(()),
         ("stopped", Some(why)) => {
-            Err(format!("Topic {name} has stopped: {why}. Delete it here, or promote it with --force."))
+            Err(failure!("Topic {name} has stopped: {why}. Delete it here, or promote it with --force."))
         }
         ("copying" | "mirroring", Some(why)) if flags & flag::IGNORE_WARNINGS == 0 => {
-            Err(format!("Topic {name} has a warning: {why}, or use --ignore-warnings."))
+            Err(failure!("Topic {name} has a warning: {why}, or use --ignore-warnings."))
         }
         _ => Ok(()),
     }
@@ -159,8 +159,11 @@ mod tests {
             preview(Action::Promote, 0, &["a", "b"]).as_deref(),
             Ok("Would promote b, which is mirroring with a lag of 0.")
         );
-        assert!(preview(Action::Promote, 0, &["d"]).is_err_and(|why| why.starts_with("topic \"d\" does not exist")));
-        assert!(preview(Action::Delete, 0, &[]).is_err_and(|why| why.contains("such as b")));
+        assert!(
+            preview(Action::Promote, 0, &["d"])
+                .is_err_and(|why| why.message().starts_with("topic \"d\" does not exist"))
+        );
+        assert!(preview(Action::Delete, 0, &[]).is_err_and(|why| why.message().contains("such as b")));
         let deleted = preview(Action::Delete, flag::DELETE_TOPICS, &[]);
         assert_eq!(deleted.as_deref(), Ok("Would delete topic b. Would delete topic c. Would delete mirror m."));
     }

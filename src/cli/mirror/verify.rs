@@ -4,12 +4,13 @@ use crate::CommonArgs;
 use crate::client_config::options_of_file;
 use crate::table::table;
 use coreline_client::leaders::Leaders;
-use coreline_client::{Admin, Trouble, check_code, error_name};
+use coreline_client::{Admin, check_code, error_name};
 use coreline_cluster::controller::mirrors::{Extras, Link};
 use coreline_connection::OffsetSpec::{self, Earliest, Latest};
 use coreline_connection::{Client, ClientResult, FetchLimits, Positions};
 use coreline_formats::log::batch::RecordBatchHeader;
 use coreline_formats::protocol::mirror::{MirrorRow, TopicRow};
+use coreline_formats::{Error, failure};
 use coreline_mirror::report::Details;
 use coreline_mirror::shared_schemas::IDS_DIFFER;
 use coreline_mirror::source_response_parsing::cluster_id_of;
@@ -53,17 +54,17 @@ struct Side<'a> {
 }
 
 impl Side<'_> {
-    fn call<T>(&mut self, request: impl FnOnce(&mut Client) -> ClientResult<T>) -> Result<T, Trouble> {
+    fn call<T>(&mut self, request: impl FnOnce(&mut Client) -> ClientResult<T>) -> Result<T, Error> {
         self.leaders.call(self.leaders.of(self.topic, self.index)?, request)
     }
 
-    fn offset(&mut self, spec: OffsetSpec) -> Result<i64, String> {
+    fn offset(&mut self, spec: OffsetSpec) -> Result<i64, Error> {
         let (topic, index) = (self.topic, self.index);
         let found = self.call(|client| client.list_offsets(topic, &[index], spec))?.remove(&index);
-        found.ok_or("the response is empty")?.map_err(error_name)
+        found.ok_or("the response is empty")?.map_err(|code| Error::refused(code, error_name(code)))
     }
 
-    fn headers(&mut self, offset: i64) -> Result<Vec<RecordBatchHeader>, String> {
+    fn headers(&mut self, offset: i64) -> Result<Vec<RecordBatchHeader>, Error> {
         let positions = Positions::from([(self.topic.to_owned(), [(self.index, offset)].into())]);
         let limits = FetchLimits { wait: Duration::ZERO, partition_bytes: FETCH_BYTES };
         let found =
@@ -71,10 +72,10 @@ impl Side<'_> {
         check_code(found.error_code, None)?;
         let headers = checked_headers(&found.batches).map_err(|error| error.to_string())?;
         let has_progress = headers.last().is_some_and(|last| last.next_offset().0 > offset);
-        if has_progress { Ok(headers) } else { Err(format!("no records were returned for offset {offset}")) }
+        if has_progress { Ok(headers) } else { Err(failure!("no records were returned for offset {offset}")) }
     }
 
-    fn is_compacted(&mut self) -> Result<bool, String> {
+    fn is_compacted(&mut self) -> Result<bool, Error> {
         let node = self.leaders.of(self.topic, self.index)?;
         let policy = Admin::new(self.leaders.client(node)?).cleanup_policy(self.topic);
         Ok(policy.inspect_err(|_| self.leaders.close(node))?.contains("compact"))
@@ -88,7 +89,7 @@ fn compare(
     last: Option<i64>,
     next: &mut i64,
     found: &mut Comparison,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     // This cluster first: its end can only be behind what the source has a moment later.
     let (end, source_end, is_compacted) = (here.offset(Latest)?, source.offset(Latest)?, here.is_compacted()?);
     if source_end < end {
@@ -113,8 +114,8 @@ fn compare(
 fn with_retries<T>(
     source: &mut Side<'_>,
     here: &mut Side<'_>,
-    mut step: impl FnMut(&mut Side<'_>, &mut Side<'_>) -> Result<T, (String, bool)>,
-) -> Result<T, String> {
+    mut step: impl FnMut(&mut Side<'_>, &mut Side<'_>) -> Result<T, (Error, bool)>,
+) -> Result<T, Error> {
     let mut failures = 0;
     loop {
         let (why, has_advanced) = match step(source, here) {
@@ -123,7 +124,7 @@ fn with_retries<T>(
         };
         failures = if has_advanced { 1 } else { failures + 1 };
         if failures == ATTEMPTS {
-            return Err(format!("cannot verify {}-{}: {why}", here.topic, here.index));
+            return Err(why.about(format_args!("cannot verify {}-{}", here.topic, here.index)));
         }
         std::thread::sleep(RETRY);
         for leaders in [&mut *source.leaders, &mut *here.leaders] {
@@ -139,7 +140,7 @@ fn compare_partition(
     here: &mut Side<'_>,
     last: Option<i64>,
     (source_end, deadline): (i64, Instant),
-) -> Result<Comparison, String> {
+) -> Result<Comparison, Error> {
     let end = loop {
         let end = with_retries(source, here, |_, here| here.offset(Latest).map_err(|why| (why, false)))?;
         if end >= source_end || Instant::now() >= deadline {
@@ -170,12 +171,13 @@ fn known_difference(topic: &TopicRow, source_partitions: Option<usize>) -> Optio
 }
 
 /// Requests the metadata of all topics, and fails if they are not those of the mirror's source.
-pub(super) fn check_source(source: &mut Leaders, mirror: &MirrorRow) -> Result<(), String> {
+pub(super) fn check_source(source: &mut Leaders, mirror: &MirrorRow) -> Result<(), Error> {
     let reported = source.refresh(None)?.id.clone().unwrap_or_default();
     if cluster_id_of(&reported, &mirror.source_cluster_id, &mirror.source) != mirror.source_cluster_id {
-        return Err(format!(
+        return Err(failure!(
             "{} does not lead to cluster {} from this machine",
-            mirror.source, mirror.source_cluster_id
+            mirror.source,
+            mirror.source_cluster_id
         ));
     }
     Ok(())
@@ -185,18 +187,18 @@ pub(super) fn run(
     args: &VerifyArgs,
     (mirror, Details { link, states }): (&MirrorRow, &Details),
     common: &CommonArgs,
-) -> Result<String, String> {
+) -> Result<String, Error> {
     let mut topics: Vec<_> = mirror
         .topics
         .iter()
         .filter(|topic| matches!(topic.state.as_str(), "copying" | "mirroring" | "stopped"))
         .collect();
     if let Some(unknown) = args.topics.iter().find(|name| !topics.iter().any(|topic| topic.name == **name)) {
-        return Err(format!("mirror {} has no read-only topic {unknown}", mirror.name));
+        return Err(failure!("mirror {} has no read-only topic {unknown}", mirror.name));
     }
     topics.retain(|topic| args.topics.is_empty() || args.topics.contains(&topic.name));
     if topics.is_empty() {
-        return Err(format!("mirror {} has no read-only topics to verify", mirror.name));
+        return Err(failure!("mirror {} has no read-only topics to verify", mirror.name));
     }
     let mut source = Leaders::connect(&mirror.source, options_of_file(args.source_config.as_deref(), TIMEOUT.into())?)?;
     let mut here = Leaders::connect(&common.bootstrap_server, common.options(TIMEOUT)?)?;
@@ -243,7 +245,7 @@ pub(super) fn run(
     let conflict = || mirror.problems.iter().find(fails).cloned();
     let Some(why) = differences.or_else(conflict).or(missing) else { return Ok(text) };
     crate::terminal::print(&text)?;
-    Err(why)
+    Err(why.into())
 }
 
 fn format(results: &[(&str, Comparison)], is_json: bool) -> String {

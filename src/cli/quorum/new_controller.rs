@@ -11,6 +11,7 @@ use coreline_cluster::controller::NamedAddress;
 use coreline_cluster::controller::raft_log::has_log;
 use coreline_cluster::controller::voters::parse_directory_id;
 use coreline_config::{BrokerConfig, ConfigError, Endpoint, Setting};
+use coreline_formats::{Error, failure};
 use std::path::Path;
 
 /// The settings, or the beginnings of their names, that say who a controller is and how to connect to others. The rest
@@ -32,24 +33,24 @@ const USED: [&str; 13] = [
 ];
 
 /// Reads the configuration file of a controller, and the data directory that it names.
-pub(crate) fn read(file: &Path) -> Result<NewVoter, String> {
+pub(crate) fn read(file: &Path) -> Result<NewVoter, Error> {
     new_voter(&read_config(file)?)
 }
 
 /// Reads the configuration file of a controller. Its data directory is the one with the metadata.
-pub(crate) fn read_config(file: &Path) -> Result<BrokerConfig, String> {
+pub(crate) fn read_config(file: &Path) -> Result<BrokerConfig, Error> {
     let Loaded { settings, config, .. } = load(Some(file), &[], &[])?;
     let is_used = |key: &str| USED.iter().any(|beginning| key.starts_with(beginning));
     // Otherwise the texts of these variables would count as the values.
     let is_missing = |error: &ConfigError| matches!(error, ConfigError::Variable { key, .. } if is_used(key));
     let missing: Vec<ConfigError> = config.err().into_iter().flatten().filter(is_missing).collect();
     if !missing.is_empty() {
-        return Err(joined(missing, "\n"));
+        return Err(joined(missing, "\n").into());
     }
     let directory = metadata_directory(&settings).map(|directory| ("log.dirs".to_owned(), directory));
     let used = settings.into_iter().filter(|setting| is_used(&setting.key));
     let used = used.map(|setting| (setting.key, setting.value));
-    config_of(used.chain(directory)).map_err(|errors| joined(errors, "\n"))
+    config_of(used.chain(directory)).map_err(|errors| joined(errors, "\n").into())
 }
 
 /// Returns the directory with the metadata, if the settings name one. A node that an older version has started
@@ -65,8 +66,8 @@ fn metadata_directory(settings: &[Setting]) -> Option<String> {
     own.or(first).map(str::to_owned)
 }
 
-fn new_voter(config: &BrokerConfig) -> Result<NewVoter, String> {
-    let not_valid = |what: &str| format!("{what}. Is this a valid controller configuration file?");
+fn new_voter(config: &BrokerConfig) -> Result<NewVoter, Error> {
+    let not_valid = |what: &str| failure!("{what}. Is this a valid controller configuration file?");
     if config.explicit("node.id").or(config.explicit("broker.id")).is_none() {
         return Err(not_valid("node.id not found in configuration file"));
     }
@@ -78,14 +79,14 @@ fn new_voter(config: &BrokerConfig) -> Result<NewVoter, String> {
     let Endpoint { host, port } = config.advertised_at(listener, listener.address.port);
     let directory = config.data_dir.display();
     let found = properties_of_any(&config.data_dir)?;
-    let found = found.ok_or_else(|| format!("Unable to read meta.properties from {directory}"))?;
+    let found = found.ok_or_else(|| failure!("Unable to read meta.properties from {directory}"))?;
     if found.node_id != config.node_id {
-        return Err(format!("{directory} belongs to node {}, expected node {}", found.node_id, config.node_id));
+        return Err(failure!("{directory} belongs to node {}, expected node {}", found.node_id, config.node_id));
     }
     let id = found.directory_id.as_deref().and_then(parse_directory_id);
     Ok(NewVoter {
         id: config.node_id,
-        directory: id.ok_or_else(|| format!("No directory id found in {directory}"))?,
+        directory: id.ok_or_else(|| failure!("No directory id found in {directory}"))?,
         listeners: vec![NamedAddress { name: listener.name.clone(), host, port }],
     })
 }
@@ -105,7 +106,7 @@ mod tests {
         };
         let refused = |config: &BrokerConfig, expected: &str| {
             let why = new_voter(config).expect_err(expected);
-            assert!(why.starts_with(expected), "{why}");
+            assert!(why.message().starts_with(expected), "{why}");
         };
         refused(&settings(&[]), "node.id not found in configuration file. Is this a valid controller");
         let mut config = settings(&[("node.id", "4")]);
@@ -194,7 +195,7 @@ mod tests {
         };
         let why = refused("log.dirs=/data/${env:CORELINE_NOT_SET}").expect("nobody knows the directory");
         let expected = "log.dirs: ${env:CORELINE_NOT_SET}: the environment variable CORELINE_NOT_SET is not set";
-        assert_eq!(why, expected);
+        assert_eq!(why.message(), expected);
         assert_eq!(refused("log.dirs=/data\nbroker.rack=${env:CORELINE_NOT_SET}"), None, "it does not matter here");
     }
 }

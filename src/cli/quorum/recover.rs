@@ -18,6 +18,7 @@ use coreline_cluster::controller::raft_log::{decode_snapshot, encode_group, enco
 use coreline_cluster::controller::salvage::followers;
 use coreline_cluster::controller::voters::{first_voter_id, parse_directory_id, voter_id};
 use coreline_formats::ids::BrokerId;
+use coreline_formats::{Error, failure};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -35,18 +36,18 @@ pub(super) struct RecoverArgs {
     dry_run: DryRun,
 }
 
-pub(super) fn run(args: &RecoverArgs, as_json: bool) -> Result<String, String> {
-    let data_dir = std::path::absolute(&args.directory).map_err(|e| format!("{}: {e}", args.directory.display()))?;
+pub(super) fn run(args: &RecoverArgs, as_json: bool) -> Result<String, Error> {
+    let data_dir = std::path::absolute(&args.directory).map_err(|e| failure!("{}: {e}", args.directory.display()))?;
     let shown = data_dir.display();
-    let failed = |e: io::Error| format!("{shown}: {e}");
+    let failed = |e: io::Error| failure!("{shown}: {e}");
     let found = properties(&data_dir)?;
     let metadata = data_dir.join(METADATA);
     let found = found.filter(|_| names(&metadata).is_ok_and(|names| has_log(&names)));
-    let found = found.ok_or_else(|| format!("{shown}: expected the data directory of a node"))?;
+    let found = found.ok_or_else(|| failure!("{shown}: expected the data directory of a node"))?;
     let _lock = lock(&data_dir)?;
     let remains = read(&metadata)?;
     if remains.image.cluster_id.is_empty() {
-        return Err(format!("{shown} has no metadata yet: the node has not joined its cluster"));
+        return Err(failure!("{shown} has no metadata yet: the node has not joined its cluster"));
     }
     let own = found.voter_id.unwrap_or_else(|| first_voter_id(BrokerId(found.node_id)));
     let voters = &remains.image.voters;
@@ -54,7 +55,7 @@ pub(super) fn run(args: &RecoverArgs, as_json: bool) -> Result<String, String> {
     // Where other brokers may know what is lost, `coreline log salvage` leaves it to this command.
     let has_followers = !followers(&remains.image, Some(BrokerId(found.node_id))).is_empty();
     if is_only_voter && !(has_followers && remains.damage.is_some()) {
-        return Err(format!("node {} is already the only voter: start it", found.node_id));
+        return Err(failure!("node {} is already the only voter: start it", found.node_id));
     }
     if args.dry_run.is_on {
         let (text, topics) = (plan(&data_dir, &found, &remains), remains.image.topic_count());
@@ -62,7 +63,7 @@ pub(super) fn run(args: &RecoverArgs, as_json: bool) -> Result<String, String> {
         return Ok(if as_json { format!("{all}\n") } else { text });
     }
     if !args.yes {
-        return Err(plan(&data_dir, &found, &remains) + "To proceed, add --yes");
+        return Err(failure!("{}To proceed, add --yes", plan(&data_dir, &found, &remains)));
     }
     let aside = write(&data_dir, &found, &remains).map_err(failed)?;
     let (node, topics) = (found.node_id, remains.image.topic_count());
@@ -83,13 +84,13 @@ pub(super) fn run(args: &RecoverArgs, as_json: bool) -> Result<String, String> {
 }
 
 /// Reads the metadata of a stopped node.
-fn read(metadata: &Path) -> Result<Remains, String> {
-    let failed = |path: &Path, e: &dyn std::fmt::Display| format!("{}: {e}", path.display());
+fn read(metadata: &Path) -> Result<Remains, Error> {
+    let failed = |path: &Path, e: &dyn std::fmt::Display| failure!("{}: {e}", path.display());
     let path = metadata.join("snapshot");
     let snapshot = read_if_there(&path).map_err(|e| failed(&path, &e))?;
     let snapshot = snapshot.map(|bytes| decode_snapshot(bytes.into())).transpose().map_err(|e| {
         let advice = if e.newer { "" } else { ". Start the node once: it restores the file from its backup copy" };
-        format!("{}: {e}{advice}", path.display())
+        failure!("{}: {e}{advice}", path.display())
     })?;
     let path = metadata.join(log_name(snapshot.as_ref().map_or(0, |snapshot| snapshot.index)));
     let log = match fs::read(&path) {
@@ -192,7 +193,7 @@ mod tests {
         Voter { id: voter_id(directory), node: BrokerId(node), directory, host: format!("c{node}"), port: 9093 }
     }
 
-    fn recover(directory: &Path, yes: bool) -> Result<String, String> {
+    fn recover(directory: &Path, yes: bool) -> Result<String, Error> {
         run(&RecoverArgs { directory: directory.to_owned(), yes, dry_run: DryRun::default() }, false)
     }
 
@@ -200,7 +201,7 @@ mod tests {
     fn a_directory_becomes_the_only_voter() {
         let root = tempfile::tempdir().expect("a directory");
         let data = root.path();
-        assert!(recover(data, true).is_err_and(|why| why.ends_with("expected the data directory of a node")));
+        assert!(recover(data, true).is_err_and(|why| why.message().ends_with("expected the data directory of a node")));
         let voters: Voters = (1..=3).map(|node| (voter(node).id, voter(node))).collect();
         let new = NewDirectory { node: BrokerId(2), cluster_id: "c".into(), directory: voter(2).directory };
         fs::create_dir(data.join(METADATA)).expect("a directory");
@@ -209,7 +210,7 @@ mod tests {
         }
         let before = properties(data).expect("whole").expect("there");
 
-        let plan = recover(data, false).expect_err("it asks first");
+        let plan = recover(data, false).expect_err("it asks first").into_message();
         for words in
             ["node 2 and has the metadata up to change 1: 0 topics", "no longer include node 1 and node 3", "--yes"]
         {
@@ -223,7 +224,7 @@ mod tests {
         assert_ne!((after.voter_id, &after.directory_id), (before.voter_id, &before.directory_id));
         let image = topics(data);
         assert_eq!(image.voters.keys().copied().collect::<Vec<_>>(), [after.voter_id.expect("a number")]);
-        assert!(recover(data, true).is_err_and(|why| why.contains("already the only voter")));
+        assert!(recover(data, true).is_err_and(|why| why.message().contains("already the only voter")));
 
         // The old files come back as they were.
         let old = data.join("set-aside/1");
@@ -249,9 +250,9 @@ mod tests {
         let log = root.path().join(METADATA).join(log_name(1));
         let whole = [fs::read(&log).expect("there"), encode_group(2, &[entry], None).to_vec()].concat();
         fs::write(&log, &whole).expect("written");
-        assert!(recover(root.path(), true).is_err_and(|why| why.contains("already the only voter")));
+        assert!(recover(root.path(), true).is_err_and(|why| why.message().contains("already the only voter")));
         fs::write(&log, [whole, vec![7; 4096], encode_group(4, &[], None).to_vec()].concat()).expect("written");
-        let plan = recover(root.path(), false).expect_err("it asks first");
+        let plan = recover(root.path(), false).expect_err("it asks first").into_message();
         assert!(plan.contains("The metadata is corrupt") && !plan.contains("no longer include"), "{plan}");
         // The node notes there in which start of the machine it runs.
         let (boot, journal) = ("journal/boot-id", "journal/shard-0000/000000.journal");
@@ -262,7 +263,7 @@ mod tests {
         recover(root.path(), true).expect("recovers");
         let old = root.path().join("set-aside/1").join(METADATA);
         assert_eq!([boot, journal].map(|file| old.join(file).exists()), [false, true]);
-        assert!(recover(root.path(), true).is_err_and(|why| why.contains("already the only voter")));
+        assert!(recover(root.path(), true).is_err_and(|why| why.message().contains("already the only voter")));
     }
 
     /// After an interruption before the last file, the directory has no vote: the command goes on.
@@ -280,6 +281,6 @@ mod tests {
         recover(root.path(), true).expect("recovers");
         fs::write(&properties, before).expect("written");
         recover(root.path(), true).expect("recovers again");
-        assert!(recover(root.path(), true).is_err_and(|why| why.contains("already the only voter")));
+        assert!(recover(root.path(), true).is_err_and(|why| why.message().contains("already the only voter")));
     }
 }

@@ -12,11 +12,12 @@ use super::terminal::note;
 use coreline_client::each_node::NodeClient;
 use coreline_client::in_words::counted;
 use coreline_client::settings::Kind;
-use coreline_client::{Admin, error_reason};
+use coreline_client::{Admin, error_reason, refused_with_reason};
 use coreline_config::racks::MIN_RACKS_CAP;
 use coreline_connection::ConnectOptions;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::describe_racks::{DescribeRacksRequest, DescribeRacksResponse};
+use coreline_formats::{Error, failure};
 use report::{NAMED_MAX, listed, set_to_json};
 use serde_json::json;
 use std::time::Duration;
@@ -57,13 +58,13 @@ enum Action {
 }
 
 /// Asks the first of `servers` that responds about the racks.
-fn describe(servers: &str, options: ConnectOptions, named_max: i32) -> Result<DescribeRacksResponse, String> {
+fn describe(servers: &str, options: ConnectOptions, named_max: i32) -> Result<DescribeRacksResponse, Error> {
     let found = NodeClient::new(-1, servers.to_owned(), options).call(&DescribeRacksRequest { named_max })?;
-    if found.error_code == 0 { Ok(found) } else { Err(error_reason(found.error_code, None)) }
+    if found.error_code == 0 { Ok(found) } else { Err(refused_with_reason(found.error_code, None)) }
 }
 
 /// Runs the command. Returns its output.
-pub(crate) fn run(args: &RackArgs) -> Result<String, String> {
+pub(crate) fn run(args: &RackArgs) -> Result<String, Error> {
     let mut client = args.common.connect(TIMEOUT)?;
     let options = args.common.options(TIMEOUT)?;
     let survey = || describe(&args.common.bootstrap_server, options.clone(), NAMED_MAX as i32);
@@ -76,11 +77,12 @@ pub(crate) fn run(args: &RackArgs) -> Result<String, String> {
     let value = cap.map(|cap| cap.to_string());
     let change = [(MIN_RACKS_CAP, value.as_deref())].into_iter();
     let refused = Admin::new(&mut client).change_settings(Kind::Broker, "", change, dry_run.mode());
-    if let Some(refused) = refused.map_err(|error| format!("{error}. {WITHOUT_QUORUM}"))? {
+    if let Some(refused) = refused.map_err(|error| failure!("{error}. {WITHOUT_QUORUM}"))? {
         let why = error_reason(refused.error_code, refused.error_message.as_deref());
         let is_outage =
             [ErrorCode::RequestTimedOut, ErrorCode::NotController].map(ErrorCode::code).contains(&refused.error_code);
-        return Err(if is_outage { format!("{}. {WITHOUT_QUORUM}", why.trim_end_matches('.')) } else { why });
+        let why = if is_outage { format!("{}. {WITHOUT_QUORUM}", why.trim_end_matches('.')) } else { why };
+        return Err(Error::refused(refused.error_code, why));
     }
     let found = if cap.is_some() { survey() } else { found };
     // An outage is no time to fail for want of a permission that only the advice needs.
@@ -115,13 +117,13 @@ pub(crate) fn run(args: &RackArgs) -> Result<String, String> {
     Ok(lines([done].into_iter().chain(still).chain(found.iter().flat_map(other_obstacles))))
 }
 
-fn check_restore(found: &Result<DescribeRacksResponse, String>) -> Result<(), String> {
+fn check_restore(found: &Result<DescribeRacksResponse, Error>) -> Result<(), Error> {
     let found =
-        found.as_ref().map_err(|why| format!("failed to check the partitions: {why}. --force skips the check"))?;
+        found.as_ref().map_err(|why| failure!("failed to check the partitions: {why}. --force skips the check"))?;
     if found.lowered_to == 0 || found.short_of_racks.count == 0 {
         return Ok(());
     }
-    Err(format!(
+    Err(failure!(
         "{} would refuse writes with acks=all, because too few racks are in sync: {}. Wait until 'coreline status' shows no \
          under-replicated partitions and none in too few racks, or add --force",
         counted(found.short_of_racks.count, "partition"),
@@ -157,9 +159,9 @@ mod tests {
             check_restore(&Ok(DescribeRacksResponse { lowered_to, short_of_racks, ..Default::default() }))
         };
         assert_eq!([check(1, PartitionSet::default()), check(0, two())], [Ok(()), Ok(())]);
-        assert!(
-            check(1, two()).is_err_and(|why| why.starts_with("2 partitions would refuse") && why.contains("t-0, t-1"))
-        );
+        assert!(check(1, two()).is_err_and(
+            |why| why.message().starts_with("2 partitions would refuse") && why.message().contains("t-0, t-1")
+        ));
         assert!(check_restore(&Err("denied".into())).is_err());
     }
 

@@ -5,6 +5,7 @@ use coreline_client::in_words::{counted, not_found};
 use coreline_client::status::Status;
 use coreline_connection::ConnectOptions;
 use coreline_formats::protocol::describe_racks::{self, DescribeRacksResponse, PartitionSet, RackRow};
+use coreline_formats::{Error, failure};
 use serde_json::{Value, json};
 
 /// The short text names this number of racks, and of partitions in each line.
@@ -37,7 +38,7 @@ impl RackReport {
         options: ConnectOptions,
         chosen: Option<&str>,
         in_full: bool,
-    ) -> Option<Result<Self, String>> {
+    ) -> Option<Result<Self, Error>> {
         let able = status.brokers.iter().filter(|broker| broker.version.is_some() && !broker.is_fenced);
         // The metadata of a broker with a problem may be old.
         let broker = able.min_by_key(|broker| broker.problem.is_some())?;
@@ -51,7 +52,7 @@ impl RackReport {
     }
 
     /// Checks that the chosen rack exists.
-    pub(crate) fn check_chosen(&self) -> Result<(), String> {
+    pub(crate) fn check_chosen(&self) -> Result<(), Error> {
         let Some(name) = self.chosen.as_ref().filter(|_| self.shown().next().is_none()) else { return Ok(()) };
         let known: Vec<&str> = self.found.racks.iter().map(|rack| rack.name.as_str()).collect();
         let known = if known.is_empty() {
@@ -59,7 +60,7 @@ impl RackReport {
         } else {
             format!("the racks are {}", known.join(", "))
         };
-        Err(format!("{}: {known}", not_found("rack", name)))
+        Err(failure!("{}: {known}", not_found("rack", name)))
     }
 
     /// Returns false if the replicas of a partition cannot meet its `min.insync.racks`. A lowered minimum is no problem
@@ -274,7 +275,7 @@ mod tests {
         assert_eq!((&json["quorum_survives"], &json["lose_writes"]["count"]), (&true.into(), &3.into()));
         assert_eq!(report.check_chosen(), Ok(()));
         report.chosen = Some("x".into());
-        assert!(report.check_chosen().is_err_and(|why| why.ends_with("the racks are a, b")));
+        assert!(report.check_chosen().is_err_and(|why| why.message().ends_with("the racks are a, b")));
     }
 
     #[test]

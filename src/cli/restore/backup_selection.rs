@@ -7,6 +7,7 @@ use coreline_backup::{Archive, Backup, Chain, Head, Latest, Name};
 use coreline_client::in_words::parse_time;
 use coreline_client::now_ms;
 use coreline_formats::ids::TopicId;
+use coreline_formats::{Error, failure};
 use futures_util::TryStreamExt;
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -32,7 +33,7 @@ impl Selection {
     }
 
     /// Returns the backup that the flags ask for; `None` without them.
-    fn wanted(&self, head: &Head) -> Result<Option<Name>, String> {
+    fn wanted(&self, head: &Head) -> Result<Option<Name>, Error> {
         let Some(at) = self.at else { return Ok(self.backup) };
         let points = head.additions.kept.points.iter().map(|point| (point.time_ms, point.index));
         let all = points.chain(head.latest.map(|latest| (latest.time_ms, latest.index)));
@@ -41,7 +42,7 @@ impl Selection {
         let now_ms = now_ms();
         if at > now_ms && all.clone().all(|(time_ms, _)| time_ms < at) {
             // The last backup has the mistake that a local time without its offset was meant to precede.
-            return Err(format!(
+            return Err(failure!(
                 "--at {} is in the future: it is now {}. A time is in UTC unless an offset follows, as in \
                  2026-01-31T12:00:00+01:00. For the last backup, omit --at",
                 utc(at),
@@ -49,7 +50,7 @@ impl Selection {
             ));
         }
         let (_, index) = all.filter(|(time_ms, _)| *time_ms <= at).max().ok_or_else(|| {
-            format!(
+            failure!(
                 "no kept backup is as old as that: the oldest is of {}. coreline.backup.keep.ms sets how long they are kept",
                 when(oldest_ms)
             )
@@ -64,15 +65,14 @@ impl From<Name> for Selection {
     }
 }
 
-fn parse_backup(text: &str) -> Result<Name, String> {
+fn parse_backup(text: &str) -> Result<Name, Error> {
     Name::parse(text.trim())
-        .ok_or_else(|| "expected a name from `coreline backup list`, such as 1000000042-ffff0123456789ab".to_owned())
+        .ok_or_else(|| "expected a name from `coreline backup list`, such as 1000000042-ffff0123456789ab".into())
 }
 
 /// A time relative to now would choose another backup on each node.
-pub(crate) fn parse_point(text: &str) -> Result<i64, String> {
-    parse_time(text)
-        .ok_or_else(|| "expected a time such as 2026-01-31T12:00:00Z, or milliseconds since 1970".to_owned())
+pub(crate) fn parse_point(text: &str) -> Result<i64, Error> {
+    parse_time(text).ok_or_else(|| "expected a time such as 2026-01-31T12:00:00Z, or milliseconds since 1970".into())
 }
 
 /// The backup that a restore uses.
@@ -115,7 +115,7 @@ pub(super) async fn earlier_backup(
     archive: &Archive,
     names: &BTreeSet<Name>,
     is_wanted: impl Fn(&Backup) -> bool,
-) -> Result<Option<(Latest, Backup)>, String> {
+) -> Result<Option<(Latest, Backup)>, Error> {
     let mut backups = pin!(archive.backups(names.iter().rev().copied().filter(|name| name.is_marked_as_index())));
     while let Some((index, backup)) = backups.try_next().await? {
         if let Some(backup) = backup.ok().filter(|backup| !backup.is_partial() && is_wanted(backup)) {
@@ -153,7 +153,7 @@ impl Choice {
         chain.tiered.filter(|_| self.is_point_in_time).map(|tiered| tiered.start)
     }
 
-    pub(crate) async fn make(archive: &Archive, head: &Head, selection: &Selection) -> Result<(Self, Backup), String> {
+    pub(crate) async fn make(archive: &Archive, head: &Head, selection: &Selection) -> Result<(Self, Backup), Error> {
         let wanted = selection.wanted(head)?;
         let partial = head.additions.partial.filter(|partial| Some(partial.index) != wanted);
         let partial = partial.map(|Latest { index, time_ms }| {
@@ -164,9 +164,7 @@ impl Choice {
             )
         });
         let Some(index) = wanted.or(head.latest.map(|latest| latest.index)) else {
-            return Err(
-                partial.map_or_else(|| NO_BACKUP.to_owned(), |partial| format!("{NO_BACKUP}. However, {partial}"))
-            );
+            return Err(partial.map_or_else(|| NO_BACKUP.into(), |partial| failure!("{NO_BACKUP}. However, {partial}")));
         };
         match archive.backup(index).await? {
             Ok(backup) => {
@@ -176,7 +174,7 @@ impl Choice {
             Err(why) if wanted.is_some() => Err(why),
             Err(why) => {
                 let earlier = earlier_backup(archive, &archive.names().await?, |_| true).await?;
-                let (latest, backup) = earlier.ok_or_else(|| format!("{why}, and there is no earlier backup"))?;
+                let (latest, backup) = earlier.ok_or_else(|| failure!("{why}, and there is no earlier backup"))?;
                 let losses = vec![format!(
                     "all that is newer than backup {}, which may have topics that were deleted since: {why}",
                     latest.index

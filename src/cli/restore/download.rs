@@ -9,6 +9,7 @@ use bytes::Bytes;
 use coreline_backup::{Archive, BackupError, Chain, Files, Limits, Rebuild};
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::partition_metadata;
+use coreline_formats::{Error, failure};
 use futures_util::{Stream, TryStreamExt};
 use std::collections::VecDeque;
 use std::fs::{self, File, OpenOptions};
@@ -43,7 +44,7 @@ pub(super) async fn replicas(
     archive: &Archive,
     log_dirs: &[PathBuf],
     accepts_loss: bool,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, Error> {
     let is_here = |id| restore.new.partition(id).is_some_and(|partition| partition.is_on(restore.node));
     let (mut sizes, mut replicas, mut total, mut skipped) = (vec![(0, 0); log_dirs.len()], Vec::new(), (0, 0), (0, 0));
     for (id, chain) in restore.backup.chains.iter().filter(|(id, chain)| is_here(**id) && chain.end > 0) {
@@ -51,7 +52,7 @@ pub(super) async fn replicas(
         sizes[disk] = (sizes[disk].0 + chain.bytes(), sizes[disk].1 + 1);
         total = (total.0 + 1, total.1 + chain.bytes());
         let directory = log_dirs[disk].join(restore.new.partition_name(*id));
-        if directory.join(TOPIC_FILE).try_exists().map_err(|error| format!("{}: {error}", directory.display()))? {
+        if directory.join(TOPIC_FILE).try_exists().map_err(|error| failure!("{}: {error}", directory.display()))? {
             skipped = (skipped.0 + 1, skipped.1 + chain.bytes());
         } else {
             replicas.push(Replica { id: *id, chain, directory });
@@ -67,7 +68,7 @@ pub(super) async fn replicas(
     for (number, replica) in replicas.iter().enumerate() {
         download.write(replica, &mut reads).await?;
         let (id, path) = (replica.id, replica.directory.clone());
-        let sync = move || complete(id, &path).map_err(|error| format!("{}: {error}", path.display()));
+        let sync = move || complete(id, &path).map_err(|error| failure!("{}: {error}", path.display()));
         syncs.push_back(tokio::task::spawn_blocking(sync));
         while syncs.len() > SYNCS_AT_ONCE.min(replicas.len() - number - 1)
             && let Some(sync) = syncs.pop_front()
@@ -111,9 +112,9 @@ impl Download<'_> {
     async fn write(
         &mut self,
         Replica { id, chain, directory }: &Replica<'_>,
-        reads: &mut (impl Stream<Item = Result<Result<Bytes, String>, BackupError>> + Unpin),
-    ) -> Result<(), String> {
-        let failed = |error: io::Error| format!("{}: {error}", directory.display());
+        reads: &mut (impl Stream<Item = Result<Result<Bytes, Error>, BackupError>> + Unpin),
+    ) -> Result<(), Error> {
+        let failed = |error: io::Error| failure!("{}: {error}", directory.display());
         if directory.try_exists().map_err(failed)? {
             fs::remove_dir_all(directory).map_err(failed)?;
         }
@@ -123,12 +124,12 @@ impl Download<'_> {
         for chunk in &chain.chunks {
             let offsets = || format!("{}: offsets {} to {}", image.partition_name(*id), chunk.base, chunk.end - 1);
             let files = match reads.try_next().await?.expect("each chunk is read") {
-                Ok(bytes) => rebuild.add(&bytes).map_err(|why| format!("{}: {why}", offsets()))?,
+                Ok(bytes) => rebuild.add(&bytes).map_err(|why| why.about(offsets()))?,
                 Err(why) if self.accepts_loss => {
                     self.lost.push(format!("{}: {why}", offsets()));
                     rebuild.skip_to(chunk.end)
                 }
-                Err(why) => return Err(format!("{}: {why}. To continue without them, add --accept-loss", offsets())),
+                Err(why) => return Err(failure!("{}: {why}. To continue without them, add --accept-loss", offsets())),
             };
             append(directory, files).map_err(failed)?;
             self.advance(0, chunk.bytes);

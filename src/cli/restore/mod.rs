@@ -35,6 +35,7 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::object_store::production_of;
 use coreline_config::{BrokerConfig, NamedController};
 use coreline_formats::ids::BrokerId;
+use coreline_formats::{Error, failure};
 use coreline_io::objects::Version;
 use coreline_tiering::rehearsal::read_only;
 use coreline_tiering::{Bucket, Incarnation, Origin, TierError};
@@ -103,19 +104,19 @@ pub(crate) struct RestoreArgs {
     dry_run: DryRun,
 }
 
-fn parse_broker(text: &str) -> Result<(BrokerId, Option<String>), String> {
+fn parse_broker(text: &str) -> Result<(BrokerId, Option<String>), Error> {
     let (id, rack) = text.split_once(':').map_or((text, None), |(id, rack)| (id, Some(rack.trim().to_owned())));
     let id = id.trim().parse().ok().filter(|id| *id >= 0).ok_or("expected a node id, such as 1 or 1:rack-a")?;
     Ok((BrokerId(id), rack))
 }
 
-fn parse_controller(text: &str) -> Result<NamedController, String> {
-    NamedController::parse(text.trim()).ok_or_else(|| "expected ID@HOST:PORT".to_owned())
+fn parse_controller(text: &str) -> Result<NamedController, Error> {
+    NamedController::parse(text.trim()).ok_or_else(|| "expected ID@HOST:PORT".into())
 }
 
 impl RestoreArgs {
     /// Returns the nodes of the new cluster, and checks that they agree with the settings of this one.
-    fn nodes(&self, config: &BrokerConfig) -> Result<Nodes, String> {
+    fn nodes(&self, config: &BrokerConfig) -> Result<Nodes, Error> {
         let (me, quorum) = (BrokerId(config.node_id), &config.quorum);
         if !quorum.needs_others() && self.controllers.is_empty() && self.brokers.iter().all(|(id, _)| *id == me) {
             return Ok(Nodes { brokers: [(me, None)].into(), ..Nodes::default() });
@@ -123,7 +124,7 @@ impl RestoreArgs {
         if quorum.is_alone() {
             return Err("the configuration is that of a single node: add a controller listener, or omit --brokers \
                         and --controllers"
-                .to_owned());
+                .into());
         }
         let named = if self.controllers.is_empty() { &quorum.voters } else { &self.controllers };
         let controllers: BTreeMap<_, _> = named
@@ -131,7 +132,7 @@ impl RestoreArgs {
             .map(|named| (BrokerId(named.node), (named.address.host.clone(), named.address.port)))
             .collect();
         if controllers.is_empty() {
-            return Err("controller.quorum.voters is not set: list the controllers with --controllers".to_owned());
+            return Err("controller.quorum.voters is not set: list the controllers with --controllers".into());
         }
         let mut brokers: BTreeMap<_, _> = self.brokers.iter().cloned().collect();
         if brokers.is_empty() {
@@ -139,20 +140,20 @@ impl RestoreArgs {
         }
         if brokers.contains_key(&me) != quorum.is_broker {
             let (is, verb) = if quorum.is_broker { ("is", "must") } else { ("is not", "must not") };
-            return Err(format!(
+            return Err(failure!(
                 "node {me} {is} a broker, so --brokers {verb} list it. Use the same list on all nodes"
             ));
         }
         if controllers.contains_key(&me) && !quorum.is_controller || !controllers.contains_key(&me) && !quorum.is_broker
         {
-            return Err(format!("the list of controllers contradicts the process.roles of node {me}"));
+            return Err(failure!("the list of controllers contradicts the process.roles of node {me}"));
         }
         Ok(Nodes { brokers, controllers })
     }
 }
 
 /// Chooses a backup that is only read. It keeps what was deleted after it, unless that was purged from the backups.
-async fn choose_unchanged(archive: &Archive, head: &Head, selection: &Selection) -> Result<(Choice, Backup), String> {
+async fn choose_unchanged(archive: &Archive, head: &Head, selection: &Selection) -> Result<(Choice, Backup), Error> {
     let (mut choice, backup) = Choice::make(archive, head, selection).await?;
     // An export has no objects of the topics that it has left out.
     if !head.additions.is_export {
@@ -183,7 +184,7 @@ impl Restore {
         nodes: &Nodes,
         config: &BrokerConfig,
         RestoreArgs { selection, keep_expired, .. }: &RestoreArgs,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         let node = BrokerId(config.node_id);
         let (mut head, version) = archive.head().await?.ok_or(NO_BACKUP)?;
         let (mut choice, backup) = Choice::make(archive, &head, selection).await?;
@@ -199,7 +200,7 @@ impl Restore {
                     None => None,
                 };
                 if head.awaits(last.as_ref().unwrap_or(&old), node, now_ms()) {
-                    return Err(format!(
+                    return Err(failure!(
                         "the restored cluster is running without node {node}, and has replaced the backup that it was \
                          restored from. Do not restore this node: run `coreline storage format` with the cluster id {}, \
                          and start it. It copies its replicas from the other nodes",
@@ -247,7 +248,7 @@ impl Restore {
     }
 
     /// Notes in the head that this node is complete, and checks that no other restore has replaced this one.
-    async fn note_finished(&self, archive: &Archive) -> Result<(), String> {
+    async fn note_finished(&self, archive: &Archive) -> Result<(), Error> {
         loop {
             let (mut head, version) = archive.head().await?.ok_or("the backup has disappeared")?;
             let plan = head.restore.as_mut().filter(|plan| plan.metadata_index == self.plan.metadata_index);
@@ -261,11 +262,11 @@ impl Restore {
     }
 }
 
-pub(crate) fn run(args: &RestoreArgs) -> Result<String, String> {
+pub(crate) fn run(args: &RestoreArgs) -> Result<String, Error> {
     crate::tier::block_on(restore(args)).map(|()| String::new())
 }
 
-async fn restore(args: &RestoreArgs) -> Result<(), String> {
+async fn restore(args: &RestoreArgs) -> Result<(), Error> {
     let config =
         if args.topic.is_some() { args.settings.config() } else { args.settings.config_of_new_node(args.rehearse) }?;
     if args.ignore_formatted && properties_of_any(&config.data_dir)?.is_some() {
@@ -294,7 +295,7 @@ struct Steps<'a> {
 }
 
 impl Steps<'_> {
-    async fn restore(&self) -> Result<(), String> {
+    async fn restore(&self) -> Result<(), Error> {
         let Self { args, config, nodes, bucket, archive } = self;
         let read = async || Restore::read((archive, bucket), nodes, config, args).await;
         let mut restore = read().await?;
@@ -303,7 +304,7 @@ impl Steps<'_> {
         while let Some(version) = restore.replaces.take() {
             self.paths().try_for_each(|path| NewDirectory::check_empty(path))?;
             if let Some(obstacle) = restore.obstacle.as_ref().filter(|_| !args.force) {
-                return Err(format!("{obstacle}. Make sure that it is stopped, and then wait, or add --force"));
+                return Err(failure!("{obstacle}. Make sure that it is stopped, and then wait, or add --force"));
             }
             if !args.dry_run.is_on && archive.put_head(&restore.head, Some(version)).await?.is_none() {
                 // Usually, another node has just stored the same plan.
@@ -317,7 +318,7 @@ impl Steps<'_> {
         self.finish_directories(&restore, &directories)
     }
 
-    async fn rehearse(&self) -> Result<(), String> {
+    async fn rehearse(&self) -> Result<(), Error> {
         let Self { args, config, nodes, archive, .. } = self;
         let (head, _) = archive.head().await?.ok_or(NO_BACKUP)?;
         let restore = rehearsal::plan(
@@ -330,12 +331,12 @@ impl Steps<'_> {
         let same_backup = format!("--backup {} ", restore.choice.latest.index);
         let Some(_) = self.preview(&restore, &same_backup).await? else { return Ok(()) };
         if !args.selection.is_given() && nodes.ids().len() > 1 {
-            return Err(format!(
+            return Err(failure!(
                 "all nodes of a rehearsal must restore the same backup: add {same_backup}on each of them"
             ));
         }
         if let Some(obstacle) = restore.obstacle.as_ref().filter(|_| !args.force) {
-            return Err(format!(
+            return Err(failure!(
                 "{obstacle}. Give the rehearsal addresses of its own, or add --force if it is in another network"
             ));
         }
@@ -350,11 +351,11 @@ impl Steps<'_> {
     }
 
     /// Prints the plan. Returns its survey, or `None` if nothing else is to be done. `flags` are those that carrying it out needs.
-    async fn preview(&self, restore: &Restore, flags: &str) -> Result<Option<Survey>, String> {
+    async fn preview(&self, restore: &Restore, flags: &str) -> Result<Option<Survey>, Error> {
         let Self { args, config, bucket, archive, .. } = self;
         let wanted_id = std::env::var("CLUSTER_ID").unwrap_or_default();
         if args.ignore_formatted && !["", restore.new.cluster_id.as_str()].contains(&wanted_id.trim()) {
-            return Err(format!(
+            return Err(failure!(
                 "CLUSTER_ID is {}, but the restored cluster has the id {}, so this node could not start. Set CLUSTER_ID, \
                  or clusterId in the Helm chart, to that id",
                 printable(&wanted_id),
@@ -380,20 +381,17 @@ impl Steps<'_> {
         }
         file_settings::open_to_everybody(restore, config).map_or(Ok(()), Err)?;
         if let Some(why) = survey.expiry.as_ref().filter(|_| !args.accept_loss) {
-            return Err(refusal(why, &["--accept-loss"]));
+            return Err(refusal(why, &["--accept-loss"]).into());
         }
         if survey.losses.is_empty() || args.accept_loss {
             Ok(Some(survey))
         } else {
-            Err(refusal(WOULD_LOSE, &["--accept-loss"]))
+            Err(refusal(WOULD_LOSE, &["--accept-loss"]).into())
         }
     }
 
     /// Begins or resumes writing the directories. A dry run only checks them, and gets `None`.
-    fn begin_directories(
-        &self,
-        Restore { node, plan, new, .. }: &Restore,
-    ) -> Result<Option<Vec<NewDirectory>>, String> {
+    fn begin_directories(&self, Restore { node, plan, new, .. }: &Restore) -> Result<Option<Vec<NewDirectory>>, Error> {
         // Files of another restore must not be taken for this one's.
         let marker = format!("{}-restore-{}", new.cluster_id, plan.directory(*node).simple());
         let paths = self.paths().enumerate();
@@ -412,7 +410,7 @@ impl Steps<'_> {
         paths.map(begin).collect::<Result<_, _>>().map(Some)
     }
 
-    async fn download(&self, restore: &Restore) -> Result<(), String> {
+    async fn download(&self, restore: &Restore) -> Result<(), Error> {
         let lost = download::replicas(restore, &self.archive, self.config.log_dirs(), self.args.accept_loss).await?;
         lost.iter().for_each(|loss| note(format_args!("lost: {}", printable(loss))));
         Ok(())
@@ -423,16 +421,16 @@ impl Steps<'_> {
         &self,
         Restore { node, plan, new, .. }: &Restore,
         directories: &[NewDirectory],
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let (mut files, mut properties) = plan.node_files(new, *node);
         files.extend(file_settings::inherited_file(&self.config));
         properties.is_one_of_several = directories.len() > 1;
         for (directory, path) in directories.iter().zip(self.paths()).skip(1) {
-            directory.finish_other(node.0, &properties.cluster_id).map_err(|e| format!("{}: {e}", path.display()))?;
+            directory.finish_other(node.0, &properties.cluster_id).map_err(|e| failure!("{}: {e}", path.display()))?;
         }
         directories[0]
             .finish_with(&files, &properties)
-            .map_err(|e| format!("{}: {e}", self.config.data_dir.display()))?;
+            .map_err(|e| failure!("{}: {e}", self.config.data_dir.display()))?;
         note(format_args!("Node {node} is restored. Start it with `coreline start`."));
         Ok(())
     }

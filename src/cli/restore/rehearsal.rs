@@ -6,6 +6,7 @@ use super::backup_selection::Choice;
 use coreline_backup::{Backup, Head, Nodes, defaults, incarnation_index, trash};
 use coreline_cluster::controller::ClusterImage;
 use coreline_config::{BrokerConfig, Endpoint};
+use coreline_formats::Error;
 use coreline_formats::ids::BrokerId;
 use coreline_tiering::rehearsal;
 use ring::digest::{SHA256, digest};
@@ -15,7 +16,7 @@ pub(super) fn plan(
     nodes: &Nodes,
     config: &BrokerConfig,
     keeps_expired: bool,
-) -> Result<Restore, String> {
+) -> Result<Restore, Error> {
     let old = backup.image()?;
     let hash = digest(&SHA256, format!("{} {:?} {nodes:?}", choice.latest.index, choice.deleted).as_bytes());
     let random = u64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"));

@@ -12,6 +12,7 @@ use coreline_cluster::controller::credential_encryption::{Credential, credential
 use coreline_cluster::controller::{RackSettings, TopicImage};
 use coreline_cluster::settings::topic_config;
 use coreline_config::BrokerConfig;
+use coreline_formats::Error;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::schema_ids;
 use coreline_formats::protocol::topic_name::STATE_TOPIC;
@@ -72,7 +73,7 @@ impl Survey {
         config: &BrokerConfig,
         bucket: &Bucket,
         archive: &Archive,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         let Restore { new, backup, choice, .. } = restore;
         let (mut survey, names) = (Self::default(), archive.names().await?);
         for (id, chunk) in

@@ -6,13 +6,14 @@ use coreline_backup::{Chain, incarnation_index};
 use coreline_client::in_words::{bytes, counted};
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::ids::{PartitionId, TopicId};
+use coreline_formats::{Error, failure};
 use coreline_tiering::{Bucket, Manifest, Origin, TierError};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// The manifest of a partition, or why it has none.
-type Found = Result<Manifest, String>;
+type Found = Result<Manifest, Error>;
 
 const NO_MANIFEST: &str = "its manifest is missing. The leader rebuilds it from the objects that still exist";
 
@@ -21,17 +22,17 @@ async fn find(bucket: &Bucket, id: PartitionId, origin: Origin) -> Result<Found,
         Ok(Some((manifest, _))) if manifest.closed_ms.is_none() => {
             bucket.manifest_of_backup(id, manifest, origin).await.map(Ok)
         }
-        Ok(Some(_)) => Ok(Err("the topic was deleted or tiered storage was disabled after the backup".to_owned())),
-        Ok(None) => Ok(Err(NO_MANIFEST.to_owned())),
-        Err(TierError::Corrupt(why)) => Ok(Err(why)),
+        Ok(Some(_)) => Ok(Err("the topic was deleted or tiered storage was disabled after the backup".into())),
+        Ok(None) => Ok(Err(NO_MANIFEST.into())),
+        Err(TierError::Corrupt(why)) => Ok(Err(why.into())),
         Err(error) => Err(error),
     }
 }
 
 /// Returns how many of the needed offsets were deleted since the backup. The error is a loss.
-fn compare(chain: &Chain, found: Result<&Manifest, &str>) -> Result<i64, String> {
+fn compare(chain: &Chain, found: Result<&Manifest, &str>) -> Result<i64, Error> {
     let Some(tiered) = chain.tiered.filter(|_| !chain.tiered_offsets().is_empty()) else { return Ok(0) };
-    let lost = |why: &str| format!("the tiered records before offset {}: {why}", chain.start);
+    let lost = |why: &str| failure!("the tiered records before offset {}: {why}", chain.start);
     let manifest = found.map_err(lost)?;
     if !manifest.reaches(chain.start, tiered.last_epoch) {
         return Err(lost(
@@ -47,18 +48,18 @@ pub(crate) async fn check_tiered(
     bucket: &Bucket,
     id: PartitionId,
     (origin, chain): (Origin, &Chain),
-) -> Result<Result<i64, String>, TierError> {
+) -> Result<Result<i64, Error>, TierError> {
     if chain.tiered_offsets().is_empty() {
         return Ok(Ok(0));
     }
-    Ok(compare(chain, find(bucket, id, origin).await?.as_ref().map_err(String::as_str)))
+    Ok(compare(chain, find(bucket, id, origin).await?.as_ref().map_err(Error::message)))
 }
 
 /// The manifests of all partitions in the store, each with the offsets whose objects are missing.
 pub(super) struct Manifests(BTreeMap<PartitionId, (Found, Vec<Range<i64>>)>);
 
 impl Manifests {
-    pub(super) async fn read(bucket: &Bucket, old: &ClusterImage) -> Result<Self, String> {
+    pub(super) async fn read(bucket: &Bucket, old: &ClusterImage) -> Result<Self, Error> {
         let backup_index = incarnation_index(old);
         let read = async |id: PartitionId| {
             let found = find(bucket, id, Origin::new(backup_index, old, id.topic)).await?;
@@ -68,11 +69,11 @@ impl Manifests {
         };
         let ids = bucket.partitions().await.map_err(|error| error.to_string())?;
         let reads = stream::iter(ids).map(read);
-        reads.buffer_unordered(REQUESTS_AT_ONCE).try_collect().await.map(Self).map_err(|error| error.to_string())
+        reads.buffer_unordered(REQUESTS_AT_ONCE).try_collect().await.map(Self).map_err(|error| failure!("{error}"))
     }
 
     fn of(&self, id: PartitionId) -> Result<&Manifest, &str> {
-        self.0.get(&id).map_or(Err(NO_MANIFEST), |(found, _)| found.as_ref().map_err(String::as_str))
+        self.0.get(&id).map_or(Err(NO_MANIFEST), |(found, _)| found.as_ref().map_err(Error::message))
     }
 
     /// Returns the offsets that a chain needs, and whose objects are missing.

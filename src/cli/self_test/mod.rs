@@ -7,10 +7,11 @@ use super::{CommonArgs, terminal};
 use crate::dry_run::DryRun;
 use crate::units::duration;
 use coreline_client::each_node::{NodeClient, brokers, on_each};
-use coreline_client::error_reason;
 use coreline_client::in_words::{bytes, counted};
+use coreline_client::refused_with_reason;
 use coreline_client::traffic::{Order, Traffic, View};
 use coreline_formats::protocol::self_test::{GRACE_MS, Measurement, SelfTestRequest, SelfTestResponse, Step};
+use coreline_formats::{Error, failure};
 use report::{Report, Subject, Tested};
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -61,7 +62,7 @@ pub(crate) fn run(args: &SelfTestArgs) -> ExitCode {
 }
 
 /// Returns the output, and whether the test has passed.
-fn test(args: &SelfTestArgs) -> Result<(String, bool), String> {
+fn test(args: &SelfTestArgs) -> Result<(String, bool), Error> {
     // Longer than a broker waits for a hung disk, so that its own explanation arrives.
     let timeout = Duration::from_millis(2 * MEASUREMENT_MS.1 + u64::from(GRACE_MS.unsigned_abs()));
     let mut nodes = brokers(&args.common.access(timeout)?, &args.broker)?;
@@ -70,19 +71,19 @@ fn test(args: &SelfTestArgs) -> Result<(String, bool), String> {
     for (node, plan) in nodes.iter().zip(plans) {
         match plan {
             Ok(plan) => drop(directories.insert(node.id, plan.directories)),
-            Err(why) => report.untested.push((node.id, why)),
+            Err(why) => report.untested.push((node.id, why.into_message())),
         }
     }
     nodes.retain(|node| directories.contains_key(&node.id));
     if nodes.is_empty() {
-        return Err(report.untested_in_words().trim_end().to_owned());
+        return Err(report.untested_in_words().trim_end().into());
     }
     if !args.force {
         check_idle(&Traffic::measure(&mut nodes, true, Duration::from_secs(1)))?;
     }
     let rounds = rounds(&directories, args.only);
     if rounds.is_empty() {
-        return Err("there is nothing to measure: a test of the network needs at least 2 brokers".to_owned());
+        return Err("there is nothing to measure: a test of the network needs at least 2 brokers".into());
     }
     report.measurement_ms =
         (args.seconds.as_millis() as u64 / (2 * rounds.len() as u64)).clamp(MEASUREMENT_MS.0, MEASUREMENT_MS.1);
@@ -101,20 +102,20 @@ fn test(args: &SelfTestArgs) -> Result<(String, bool), String> {
     Ok((if args.common.json { format!("{}\n", report.to_json()) } else { report.to_text() }, report.has_passed()))
 }
 
-fn ask(node: &mut NodeClient, step: Step, target: i32, duration_ms: u64) -> Result<SelfTestResponse, String> {
+fn ask(node: &mut NodeClient, step: Step, target: i32, duration_ms: u64) -> Result<SelfTestResponse, Error> {
     let request =
         SelfTestRequest { step: step as i8, target, duration_ms: duration_ms as i32, ..SelfTestRequest::default() };
     let response = node.call(&request)?;
     match response.error_code {
         0 => Ok(response),
-        code => Err(error_reason(code, response.error_message.as_deref())),
+        code => Err(refused_with_reason(code, response.error_message.as_deref())),
     }
 }
 
-fn check_idle(traffic: &Traffic) -> Result<(), String> {
+fn check_idle(traffic: &Traffic) -> Result<(), Error> {
     let advice = "The test would slow clients down and measure their load, too; use --force to run it anyway";
     if let Some((id, why)) = traffic.problems().next() {
-        return Err(format!("cannot tell whether broker {id} is busy: {why}. {advice}"));
+        return Err(failure!("cannot tell whether broker {id} is busy: {why}. {advice}"));
     }
     let topics = traffic.rows(View::Topic, Order::Load);
     let [records, bytes_in, bytes_out] =
@@ -123,7 +124,7 @@ fn check_idle(traffic: &Traffic) -> Result<(), String> {
         return Ok(());
     }
     let (written, read) = (bytes(bytes_in as u64), bytes(bytes_out as u64));
-    Err(format!("the cluster is busy: clients write {records:.0} records/s ({written}/s) and read {read}/s. {advice}"))
+    Err(failure!("the cluster is busy: clients write {records:.0} records/s ({written}/s) and read {read}/s. {advice}"))
 }
 
 /// What each broker measures at the same time as the others.

@@ -2,6 +2,7 @@
 
 use crate::table::table;
 use coreline_client::in_words::{bytes, counted, printable, time};
+use coreline_formats::Error;
 use coreline_formats::protocol::self_test::{Measurement, Step};
 use serde_json::{Value, json};
 use std::fmt::Write as _;
@@ -44,14 +45,14 @@ pub(super) struct Figures {
 pub(super) struct Tested {
     pub(super) broker: i32,
     pub(super) subject: Subject,
-    pub(super) figures: Result<Figures, String>,
+    pub(super) figures: Result<Figures, Error>,
     /// How it is worse than the others of its kind.
     pub(super) outliers: Vec<String>,
 }
 
 impl Tested {
     /// `result` has the measurements of latency and of throughput.
-    pub(super) fn new(broker: i32, subject: Subject, result: Result<(Measurement, Measurement), String>) -> Self {
+    pub(super) fn new(broker: i32, subject: Subject, result: Result<(Measurement, Measurement), Error>) -> Self {
         let figures = result.map(|(latency, throughput)| Figures {
             samples: latency.operations,
             latency_nanos: latency.latency_nanos,
@@ -79,7 +80,7 @@ impl Tested {
         let figures = self.figures.as_ref().ok();
         let [p50, p99, max] = [0, 1, 2].map(|at| figures.map(|figures| figures.latency_nanos[at] as f64 / 1e3));
         let mut object = json!({ "broker": self.broker, "verdict": self.verdict(), "outliers": self.outliers,
-            "error": self.figures.as_ref().err(), "samples": figures.map(|figures| figures.samples),
+            "error": self.figures.as_ref().err().map(Error::message), "samples": figures.map(|figures| figures.samples),
             "p50_us": p50, "p99_us": p99, "max_us": max,
             "bytes_per_second": figures.map(|figures| figures.bytes_per_second) });
         match &self.subject {
@@ -148,7 +149,8 @@ impl Report {
             }
         }
         for tested in &self.tested {
-            for finding in tested.figures.as_ref().err().into_iter().chain(&tested.outliers) {
+            let error = tested.figures.as_ref().err().map(Error::message);
+            for finding in error.into_iter().chain(tested.outliers.iter().map(String::as_str)) {
                 let _ = writeln!(out, "{}: {}", tested.name(), printable(finding));
             }
         }

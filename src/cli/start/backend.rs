@@ -1,6 +1,7 @@
 //! Chooses how the node reads and writes files, and says what the choice costs.
 
 use coreline_config::IoChoice;
+use coreline_formats::{Error, failure};
 use coreline_io::linux::{Backend, check_io_uring};
 
 /// What follows after the reason why io_uring is not used.
@@ -11,8 +12,8 @@ pub(super) const WITHOUT_IO_URING: &str = "Running without io_uring: file I/O us
 ///
 /// # Errors
 /// The reason why the host has no io_uring, if the choice insists on it.
-pub(super) fn choose(choice: IoChoice) -> Result<Backend, String> {
-    let (backend, problem) = decide(choice, || check_io_uring().map_err(|problem| problem.to_string()))?;
+pub(super) fn choose(choice: IoChoice) -> Result<Backend, Error> {
+    let (backend, problem) = decide(choice, || check_io_uring().map_err(|problem| failure!("{problem}")))?;
     match problem {
         Some(problem) => tracing::warn!(backend = backend.name(), "{problem}. {WITHOUT_IO_URING}"),
         None => tracing::info!(backend = backend.name(), "selected the I/O backend"),
@@ -21,11 +22,11 @@ pub(super) fn choose(choice: IoChoice) -> Result<Backend, String> {
 }
 
 /// Returns the backend for a choice, and the problem that made it another one than the usual.
-fn decide(choice: IoChoice, check: impl FnOnce() -> Result<(), String>) -> Result<(Backend, Option<String>), String> {
+fn decide(choice: IoChoice, check: impl FnOnce() -> Result<(), Error>) -> Result<(Backend, Option<Error>), Error> {
     match choice {
         IoChoice::Epoll => Ok((Backend::Epoll, None)),
         IoChoice::IoUring => check().map(|()| (Backend::Uring, None)).map_err(|problem| {
-            format!("{problem}. To run without io_uring instead, remove coreline.io.backend=io_uring")
+            failure!("{problem}. To run without io_uring instead, remove coreline.io.backend=io_uring")
         }),
         IoChoice::Auto => {
             Ok(check().map_or_else(|problem| (Backend::Epoll, Some(problem)), |()| (Backend::Uring, None)))
@@ -39,12 +40,15 @@ mod tests {
 
     #[test]
     fn without_io_uring_only_a_node_that_insists_on_it_does_not_start() {
-        let (fine, forbidden) = (|| Ok(()), || Err("forbidden".to_owned()));
+        let (fine, forbidden) = (|| Ok(()), || Err(failure!("forbidden")));
         assert_eq!(decide(IoChoice::Auto, fine), Ok((Backend::Uring, None)));
-        assert_eq!(decide(IoChoice::Auto, forbidden), Ok((Backend::Epoll, Some("forbidden".to_owned()))));
+        assert_eq!(decide(IoChoice::Auto, forbidden), Ok((Backend::Epoll, Some(failure!("forbidden")))));
         assert_eq!(decide(IoChoice::IoUring, fine), Ok((Backend::Uring, None)));
         let refused = decide(IoChoice::IoUring, forbidden).expect_err("it insists");
-        assert!(refused.starts_with("forbidden. ") && refused.contains("coreline.io.backend"), "{refused}");
+        assert!(
+            refused.message().starts_with("forbidden. ") && refused.message().contains("coreline.io.backend"),
+            "{refused}"
+        );
         assert_eq!(decide(IoChoice::Epoll, || panic!("nothing to check")), Ok((Backend::Epoll, None)));
     }
 }

@@ -18,6 +18,7 @@ use coreline_connection::{Client, ConnectOptions};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::node_call::NodeCallRequest;
+use coreline_formats::{Error, failure};
 use coreline_shards::ShutdownHandle;
 use kafka_protocol::messages::MetadataRequest;
 use std::path::Path;
@@ -54,7 +55,7 @@ pub(super) fn format_if_new(
     file: Option<&Path>,
     advice: &str,
     shutdown: &ShutdownHandle,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let is_new = std::iter::once(&config.data_dir).chain(config.other_dirs()).all(|dir| is_empty(dir));
     let founded = config.founded_cluster();
     let consume_marker = || founded.is_some() && founding_marker::consume(file);
@@ -69,7 +70,7 @@ pub(super) fn format_if_new(
         // This founds nothing yet: that needs all initial voters to say that they are new.
         (Err(_), Some(id)) if may_found => return format_new(config, id, ""),
         (Err(problem), Some(id)) => {
-            return Err(format!(
+            return Err(failure!(
                 "data directory {directory} is not formatted, and no controller of cluster {id} responds: {problem}. If \
                  the node's disk is not mounted, mount it. If all controllers have lost their disks, recover the quorum or \
                  restore a backup. Only for a new cluster, or a replaced disk, run `coreline storage format --config {} \
@@ -80,13 +81,13 @@ pub(super) fn format_if_new(
         _ => {}
     }
     let found = found.map_err(|problem| {
-        format!("data directory {directory} is not formatted, and the node cannot join a cluster: {problem}. {advice}")
+        failure!("data directory {directory} is not formatted, and the node cannot join a cluster: {problem}. {advice}")
     })?;
     let Some(Cluster { id, knows_node }) = found else { return Ok(()) };
     if knows_node {
         let is_dynamic_voter = config.quorum.is_controller && config.quorum.voters.is_empty();
         let flag = if is_dynamic_voter { " --no-initial-controllers" } else { "" };
-        return Err(format!(
+        return Err(failure!(
             "data directory {directory} is not formatted, but node.id={node} has been registered in cluster {id} before. \
              If the node's disk is not mounted, mount it. If the disk was replaced, run `coreline storage format --config \
              FILE --cluster-id={id}{flag}`. If this is a new node, use another node.id"
@@ -105,7 +106,7 @@ pub(super) fn may_join(config: &BrokerConfig) -> bool {
 
 /// Asks all controllers of the settings until one of them leads to the active controller. Returns `None` after a shutdown
 /// request. A controller does not wait for a cluster to appear, because that cluster may be waiting for it.
-fn wait_for_cluster(config: &BrokerConfig, shutdown: &ShutdownHandle) -> Result<Option<Cluster>, String> {
+fn wait_for_cluster(config: &BrokerConfig, shutdown: &ShutdownHandle) -> Result<Option<Cluster>, Error> {
     let options = ConnectOptions { security: connect_as(config.to_controllers.clone())?, ..TIMEOUT.into() };
     let others = config.quorum.voters.iter().filter(|voter| voter.node != config.node_id);
     let addresses: Vec<&Endpoint> = others.map(|voter| &voter.address).chain(&config.quorum.servers).collect();
@@ -115,7 +116,7 @@ fn wait_for_cluster(config: &BrokerConfig, shutdown: &ShutdownHandle) -> Result<
         for address in &addresses {
             match ask(address, BrokerId(config.node_id), &options, true) {
                 Ok(cluster) => return Ok(Some(cluster)),
-                Err(Obstacle::Permanent(problem)) => return Err(problem),
+                Err(Obstacle::Permanent(problem)) => return Err(problem.into()),
                 Err(Obstacle::NoCluster(problem)) => problems.push(problem),
                 Err(Obstacle::NotYet(problem)) => {
                     problems.push(problem);
@@ -125,7 +126,7 @@ fn wait_for_cluster(config: &BrokerConfig, shutdown: &ShutdownHandle) -> Result<
         }
         let problems = problems.join("; ");
         if config.quorum.is_controller && !has_cluster {
-            return Err(problems);
+            return Err(problems.into());
         }
         if problems != logged {
             tracing::warn!("the data directory is not formatted; waiting to join the cluster: {problems}");

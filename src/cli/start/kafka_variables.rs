@@ -6,6 +6,7 @@ use crate::config::load::environment;
 use crate::log::data_dir::properties;
 use crate::storage::format_new;
 use coreline_config::{BROKER_KEYS, BrokerConfig, key_of_variable};
+use coreline_formats::{Error, failure};
 
 /// The id of the cluster to which a new data directory will belong.
 const CLUSTER_ID: &str = "CLUSTER_ID";
@@ -41,18 +42,18 @@ fn of_settings(names: impl Iterator<Item = String>) -> Vec<String> {
 }
 
 /// Formats a new data directory for the cluster that the variable `CLUSTER_ID` names.
-pub(super) fn format_directory(config: &BrokerConfig) -> Result<(), String> {
+pub(super) fn format_directory(config: &BrokerConfig) -> Result<(), Error> {
     let variable = |name: &str| std::env::var(name).unwrap_or_default();
     format_for(config, variable(CLUSTER_ID).trim(), &variable(FORMAT_FLAGS))
 }
 
 /// Formats a new data directory for a cluster. Without an id, the node must be a cluster of its own, or join one.
-fn format_for(config: &BrokerConfig, cluster_id: &str, flags: &str) -> Result<(), String> {
+fn format_for(config: &BrokerConfig, cluster_id: &str, flags: &str) -> Result<(), Error> {
     let directory = config.data_dir.display();
     match properties(&config.data_dir) {
         Ok(None) => {}
         Ok(Some(found)) if !cluster_id.is_empty() && found.cluster_id != cluster_id => {
-            return Err(format!(
+            return Err(failure!(
                 "{CLUSTER_ID} is {cluster_id}, but the data directory {directory} belongs to the cluster {}: correct the \
                  variable, or choose another directory",
                 found.cluster_id
@@ -62,14 +63,14 @@ fn format_for(config: &BrokerConfig, cluster_id: &str, flags: &str) -> Result<()
         Ok(Some(_)) | Err(_) => return Ok(()),
     }
     if !cluster_id.is_empty() {
-        let failed = |problem| format!("{CLUSTER_ID}={cluster_id}, {FORMAT_FLAGS}={flags}: {problem}");
+        let failed = |problem: Error| problem.about(format_args!("{CLUSTER_ID}={cluster_id}, {FORMAT_FLAGS}={flags}"));
         return format_new(config, cluster_id, flags).map_err(failed);
     }
     if !flags.trim().is_empty() {
         tracing::warn!("ignoring {FORMAT_FLAGS}, because {CLUSTER_ID} is not set");
     }
     if config.quorum.needs_others() && !may_join(config) {
-        return Err(format!(
+        return Err(failure!(
             "the data directory {directory} is not formatted, and the node belongs to a multi-node cluster. {FORMAT_ADVICE}"
         ));
     }
@@ -105,7 +106,10 @@ mod tests {
         assert_eq!((format_for(&alone, "one", ""), format_for(&alone, "", "")), (Ok(()), Ok(())), "it stays");
         assert_eq!(cluster(&alone).as_deref(), Some("one"));
         let refused = format_for(&alone, "two", "").expect_err("another cluster");
-        assert!(refused.starts_with("CLUSTER_ID is two") && refused.contains("the cluster one: "), "{refused}");
+        assert!(
+            refused.message().starts_with("CLUSTER_ID is two") && refused.message().contains("the cluster one: "),
+            "{refused}"
+        );
 
         let settings = [
             ("listeners", "A://h:9092,C://h:9093"),
@@ -115,14 +119,15 @@ mod tests {
         let voters = ("controller.quorum.voters", "1@h:9093,2@i:9093");
         let member = config("member", &[&settings[..], &[voters]].concat());
         let refused = format_for(&member, " ".trim(), "").expect_err("nobody knows the cluster");
-        assert!(refused.contains("set the variable CLUSTER_ID"), "{refused}");
+        assert!(refused.message().contains("set the variable CLUSTER_ID"), "{refused}");
         assert_eq!((format_for(&member, "one", ""), cluster(&member).as_deref()), (Ok(()), Some("one")));
 
         let servers = ("controller.quorum.bootstrap.servers", "h:9093,i:9093");
         let dynamic = config("dynamic", &[&settings[..], &[servers]].concat());
         let refused = format_for(&dynamic, "one", "").expect_err("nobody knows the first controllers");
         assert!(
-            refused.starts_with("CLUSTER_ID=one, STORAGE_FORMAT_ARGS=: ") && refused.contains("--standalone"),
+            refused.message().starts_with("CLUSTER_ID=one, STORAGE_FORMAT_ARGS=: ")
+                && refused.message().contains("--standalone"),
             "{refused}"
         );
         assert_eq!(format_for(&dynamic, "one", " --standalone "), Ok(()));

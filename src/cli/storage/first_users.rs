@@ -7,6 +7,7 @@ use coreline_client::users::random_salt;
 use coreline_cluster::controller::security::SecurityChange;
 use coreline_cluster::controller::{ConfigResource, MetadataRecord};
 use coreline_config::{BrokerConfig, founding};
+use coreline_formats::{Error, failure};
 use coreline_security::Secret;
 use coreline_security::protocol::{Mechanism, ScramHash};
 use coreline_security::scram::{ITERATIONS, ScramCredential, salted_password};
@@ -19,7 +20,7 @@ pub(super) fn first_changes(
     flags: &[SecretText],
     config: &BrokerConfig,
     cluster_id: &str,
-) -> Result<Vec<MetadataRecord>, String> {
+) -> Result<Vec<MetadataRecord>, Error> {
     let (mut users, mut settings) = (Vec::new(), Vec::new());
     if config.founded_cluster() == Some(cluster_id) {
         let listed = config.explicit(founding::USERS).unwrap_or_default().split(';');
@@ -37,7 +38,7 @@ pub(super) fn first_changes(
 
 /// Parses the values of the flag, such as `SCRAM-SHA-256=[name=alice,password=alice-secret]`, and hashes the passwords.
 /// Users come with a secret of the cluster: see [`SecurityChange::UnknownUsersSecret`].
-fn first_users(flags: &[SecretText]) -> Result<Vec<SecurityChange>, String> {
+fn first_users(flags: &[SecretText]) -> Result<Vec<SecurityChange>, Error> {
     let mut users = flags.iter().map(|flag| first_user(&flag.0)).collect::<Result<Vec<_>, _>>()?;
     if !users.is_empty() {
         users.push(SecurityChange::UnknownUsersSecret(Secret::new(random_salt()?)));
@@ -45,11 +46,11 @@ fn first_users(flags: &[SecretText]) -> Result<Vec<SecurityChange>, String> {
     Ok(users)
 }
 
-fn first_user(text: &str) -> Result<SecurityChange, String> {
+fn first_user(text: &str) -> Result<SecurityChange, Error> {
     let missing = "Failed to find equals sign in SCRAM argument: expected SCRAM-SHA-256=[name=NAME,password=PASSWORD]";
     let (mechanism, options) = text.trim().split_once('=').ok_or(missing)?;
     let Some(Mechanism::Scram(hash)) = Mechanism::parse(mechanism) else {
-        return Err(format!("The add-scram mechanism {mechanism} is not supported."));
+        return Err(failure!("The add-scram mechanism {mechanism} is not supported."));
     };
     let options = options.strip_prefix('[').ok_or("Expected configuration string to start with [")?;
     let options = options.strip_suffix(']').ok_or("Expected configuration string to end with ]")?;
@@ -60,7 +61,7 @@ fn first_user(text: &str) -> Result<SecurityChange, String> {
     let (password, salted) = (take("password"), take("saltedpassword"));
     if !options.is_empty() {
         let keys: Vec<String> = options.into_keys().collect();
-        return Err(format!("Unknown SCRAM configurations: {}", keys.join(", ")));
+        return Err(failure!("Unknown SCRAM configurations: {}", keys.join(", ")));
     }
     let iterations = read_iterations(hash, iterations.as_deref())?;
     let salt = match salt {
@@ -77,9 +78,9 @@ fn first_user(text: &str) -> Result<SecurityChange, String> {
             hash.check_salted(&salted)?;
             (Secret::new(salted), salt)
         }
-        (None, Some(_), None) => return Err("You must supply 'salt' with 'saltedpassword' to add-scram".to_owned()),
+        (None, Some(_), None) => return Err("You must supply 'salt' with 'saltedpassword' to add-scram".into()),
         (None, None, _) => {
-            return Err("You must supply one of 'password' or 'saltedpassword' to add-scram".to_owned());
+            return Err("You must supply one of 'password' or 'saltedpassword' to add-scram".into());
         }
     };
     let credential = ScramCredential::from_salted(hash, &salted, salt, iterations.get());
@@ -87,7 +88,7 @@ fn first_user(text: &str) -> Result<SecurityChange, String> {
 }
 
 /// Parses `name=alice,password="alice-secret"`. A comma cannot be part of a value.
-fn parse_options(text: &str) -> Result<BTreeMap<String, String>, String> {
+fn parse_options(text: &str) -> Result<BTreeMap<String, String>, Error> {
     let mut options = BTreeMap::new();
     for option in text.split(',') {
         let missing = "No equals sign found in SCRAM component: expected KEY=VALUE, without commas in values";
@@ -98,13 +99,13 @@ fn parse_options(text: &str) -> Result<BTreeMap<String, String>, String> {
     Ok(options)
 }
 
-fn read_iterations(hash: ScramHash, text: Option<&str>) -> Result<NonZeroU32, String> {
+fn read_iterations(hash: ScramHash, text: Option<&str>) -> Result<NonZeroU32, Error> {
     let (min, max) = (*ITERATIONS.start(), *ITERATIONS.end());
     let Some(text) = text else { return Ok(NonZeroU32::new(min).expect("Kafka's minimum is 4096")) };
-    let count: i32 = text.parse().map_err(|_| format!("Failed to parse iterations count: {text}"))?;
+    let count: i32 = text.parse().map_err(|_| failure!("Failed to parse iterations count: {text}"))?;
     let mechanism = Mechanism::Scram(hash).name().replace('-', "_");
     let wrong = |relation: &str, limit: u32| {
-        format!("The 'iterations' value must be {relation} {limit} for add-scram using {mechanism}")
+        failure!("The 'iterations' value must be {relation} {limit} for add-scram using {mechanism}")
     };
     let count = u32::try_from(count).ok().filter(|count| *count >= min).ok_or_else(|| wrong(">=", min))?;
     NonZeroU32::new(count).filter(|count| count.get() <= max).ok_or_else(|| wrong("<=", max))
@@ -171,7 +172,7 @@ mod tests {
             ),
         ] {
             let error = first_user(text).expect_err(expected);
-            assert!(error.starts_with(expected) && !error.contains("hunter"), "{text}: {error}");
+            assert!(error.message().starts_with(expected) && !error.message().contains("hunter"), "{text}: {error}");
         }
     }
 }

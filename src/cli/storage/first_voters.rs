@@ -5,6 +5,7 @@ use coreline_cluster::controller::automatic_voters::VOTERS_MAX;
 use coreline_cluster::controller::voters::{Voter, Voters, parse_directory_id, voter_id};
 use coreline_config::{BrokerConfig, Endpoint, NamedController, QuorumConfig};
 use coreline_formats::ids::BrokerId;
+use coreline_formats::{Error, failure};
 use uuid::Uuid;
 
 /// What a new data directory is for.
@@ -48,7 +49,7 @@ impl Flags {
 }
 
 /// Returns what the directory is for. `new_directory` is the id that it gets if no flag has one for it.
-pub(super) fn purpose(flags: &Flags, config: &BrokerConfig, new_directory: Uuid) -> Result<Purpose, String> {
+pub(super) fn purpose(flags: &Flags, config: &BrokerConfig, new_directory: Uuid) -> Result<Purpose, Error> {
     let (quorum, node) = (&config.quorum, BrokerId(config.node_id));
     let is_own_cluster = quorum.is_broker && quorum.is_controller && !quorum.names_others;
     let is_static = !quorum.voters.is_empty();
@@ -56,7 +57,7 @@ pub(super) fn purpose(flags: &Flags, config: &BrokerConfig, new_directory: Uuid)
         let both = "You cannot specify controller.quorum.voters and format the node with --initial-controllers or \
                     --standalone. If you want to use dynamic quorum, please remove controller.quorum.voters and \
                     specify controller.quorum.bootstrap.servers instead.";
-        return Err(both.to_owned());
+        return Err(both.into());
     }
     if let Some(list) = &flags.initial_controllers {
         let voters = parse(list)?;
@@ -70,7 +71,7 @@ pub(super) fn purpose(flags: &Flags, config: &BrokerConfig, new_directory: Uuid)
         if flags.no_initial_controllers {
             let alone = "--no-initial-controllers joins a cluster, but the configuration file names no other controller, so \
                          this node would found a new one. Set controller.quorum.bootstrap.servers, or omit the flag.";
-            return Err(alone.to_owned());
+            return Err(alone.into());
         }
         return Ok(Purpose::Alone);
     }
@@ -82,15 +83,15 @@ pub(super) fn purpose(flags: &Flags, config: &BrokerConfig, new_directory: Uuid)
     if quorum.is_controller && !is_static && !flags.no_initial_controllers {
         let neither = "Because controller.quorum.voters is not set on this controller, you must specify one of the \
                        following: --standalone, --initial-controllers, or --no-initial-controllers.";
-        return Err(neither.to_owned());
+        return Err(neither.into());
     }
     Ok(Purpose::Joins)
 }
 
 /// Returns where others reach this node as a controller. It tells them itself if that changes later.
-fn controller_address(config: &BrokerConfig, quorum: &QuorumConfig) -> Result<Endpoint, String> {
+fn controller_address(config: &BrokerConfig, quorum: &QuorumConfig) -> Result<Endpoint, Error> {
     if !quorum.is_controller {
-        return Err("You can only use --standalone on a controller.".to_owned());
+        return Err("You can only use --standalone on a controller.".into());
     }
     let listener = quorum.listener.as_ref().ok_or("No controller listeners found.")?;
     Ok(config.advertised_at(listener, listener.address.port))
@@ -98,10 +99,10 @@ fn controller_address(config: &BrokerConfig, quorum: &QuorumConfig) -> Result<En
 
 /// Refuses a file that names no other controller: with an empty disk, the node would begin another cluster at the
 /// address that clients know.
-fn others_are_missing(voters: &Voters) -> String {
+fn others_are_missing(voters: &Voters) -> Error {
     let address = |voter: &Voter| Endpoint { host: voter.host.clone(), port: voter.port }.to_string();
     let all: Vec<String> = voters.values().map(address).collect();
-    format!(
+    failure!(
         "--initial-controllers has several controllers, and the configuration file names only this one. Set \
          controller.quorum.bootstrap.servers={} there: otherwise the node would bootstrap a new cluster if it lost \
          its disk",
@@ -110,8 +111,8 @@ fn others_are_missing(voters: &Voters) -> String {
 }
 
 /// Parses the list of the first controllers.
-fn parse(list: &str) -> Result<Voters, String> {
-    let refuse = |what: String| Err(format!("--initial-controllers: {what}"));
+fn parse(list: &str) -> Result<Voters, Error> {
+    let refuse = |what: String| Err(failure!("--initial-controllers: {what}"));
     let mut voters = Voters::new();
     for item in list.split(',').map(str::trim).filter(|item| !item.is_empty()) {
         let Some(voter) = parse_voter(item) else {
@@ -229,7 +230,7 @@ mod tests {
                 Ok(expected) => assert_eq!(found.as_deref(), Ok(expected), "{roles} {names:?} {flags:?}"),
                 Err(expected) => {
                     let refused = found.expect_err(expected);
-                    assert!(refused.starts_with(expected), "{roles} {names:?} {flags:?}: {refused}");
+                    assert!(refused.message().starts_with(expected), "{roles} {names:?} {flags:?}: {refused}");
                 }
             }
         }
@@ -257,14 +258,14 @@ mod tests {
             (format!("1@c1:9093:{a},2@c2:9093:{a}"), "has the same directory id as another node"),
         ] {
             let refused = parse(&list).expect_err(expected);
-            assert!(refused.contains(expected), "{list}: {refused}");
+            assert!(refused.message().contains(expected), "{list}: {refused}");
         }
         let voters = parse(&format!(" 1@c1:9093:{a}, 2@[::1]:9094:{b},3@10.0.0.3:1:{c},")).expect("valid");
         let mut found: Vec<_> = voters.values().map(|v| (v.node.0, v.host.as_str(), v.port)).collect();
         found.sort_unstable();
         assert_eq!(found, [(1, "c1", 9093), (2, "::1", 9094), (3, "10.0.0.3", 1)]);
         let six: Vec<String> = (1..=6).map(|n| format!("{n}@c:1:{n}{}", &a[1..])).collect();
-        assert!(parse(&six.join(",")).is_err_and(|e| e.contains("6 controllers, expected at most 5")));
+        assert!(parse(&six.join(",")).is_err_and(|e| e.message().contains("6 controllers, expected at most 5")));
     }
 
     proptest! {

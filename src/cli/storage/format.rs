@@ -22,6 +22,7 @@ use coreline_cluster::controller::voters::{first_voter_id, parse_directory_id};
 use coreline_cluster::disks::METADATA_LINK;
 use coreline_config::{BrokerConfig, is_same_path};
 use coreline_formats::ids::BrokerId;
+use coreline_formats::{Error, failure};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -57,21 +58,21 @@ pub(super) struct Format {
 const SCRAM_LEVEL: i16 = 11;
 
 /// Formats the data directory of a node, and returns what to print.
-pub(super) fn format(args: &Format, config: &BrokerConfig) -> Result<String, String> {
+pub(super) fn format(args: &Format, config: &BrokerConfig) -> Result<String, Error> {
     let (directory, id) = (&config.data_dir, &args.cluster_id);
     if !is_id(id) {
-        return Err(format!("--cluster-id {id:?}: expected letters, digits, - and _, such as `random-uuid` prints"));
+        return Err(failure!("--cluster-id {id:?}: expected letters, digits, - and _, such as `random-uuid` prints"));
     }
     let levels = first_levels(args)?;
     if !args.add_scram.is_empty() && levels.level(METADATA_VERSION) < SCRAM_LEVEL {
-        return Err("SCRAM is only supported in metadata.version 3.5-IV2 or later.".to_owned());
+        return Err("SCRAM is only supported in metadata.version 3.5-IV2 or later.".into());
     }
     let changes = first_changes(&args.add_scram, config, id)?;
     let directory_id = new_id(random_bytes);
     let purpose = purpose(&args.flags, config, parse_directory_id(&directory_id).expect("a new id"))?;
     let version = level_name(METADATA_VERSION, levels.level(METADATA_VERSION));
     let levels = stored_levels(&purpose, levels)?;
-    let failed = |e: io::Error| format!("{}: {e}", directory.display());
+    let failed = |e: io::Error| failure!("{}: {e}", directory.display());
     let dry_run = args.dry_run;
     dry_run.or_else(|| fs::create_dir_all(directory)).map_err(failed)?;
     // Before the lock, which is a file: the directory may be one of Apache Kafka.
@@ -87,14 +88,14 @@ pub(super) fn format(args: &Format, config: &BrokerConfig) -> Result<String, Str
                 said
             });
         }
-        return Err(format!(
+        return Err(failure!(
             "Log directory {} is already formatted. Use --ignore-formatted to ignore this directory and format the \
              others.",
             directory.display()
         ));
     }
     if let Some(used) = config.other_dirs().find(|other| other.join(METADATA_LINK).exists()) {
-        return Err(format!(
+        return Err(failure!(
             "{shown} is not formatted, but the node has used the log directory {}. If the disk of {shown} is not \
              mounted, mount it. If it was replaced, run `coreline storage add-disk --config FILE {shown}`",
             used.display(),
@@ -126,7 +127,7 @@ pub(super) fn format(args: &Format, config: &BrokerConfig) -> Result<String, Str
 
 /// Formats the log directories that do not hold the metadata, and returns what to print. Unlike Kafka, it skips those that
 /// the node has used: startup scripts run the command, and the directory may be a mount point without its disk.
-fn format_others(config: &BrokerConfig, cluster_id: &str, version: &str, dry_run: DryRun) -> Result<String, String> {
+fn format_others(config: &BrokerConfig, cluster_id: &str, version: &str, dry_run: DryRun) -> Result<String, Error> {
     let (node, mut new, mut said) = (NodeDirectories::of(&config.data_dir), Vec::new(), String::new());
     for directory in config.other_dirs() {
         let absolute = std::path::absolute(directory).unwrap_or_else(|_| directory.clone());
@@ -192,9 +193,9 @@ fn new_files(
 
 /// Looks at metadata in a directory without `meta.properties`, and removes what an interrupted call has left of it.
 /// Returns true if the metadata stays: a node has begun this cluster with it, alone.
-fn keeps_metadata(directory: &Path, purpose: &Purpose, cluster_id: &str, dry_run: DryRun) -> Result<bool, String> {
+fn keeps_metadata(directory: &Path, purpose: &Purpose, cluster_id: &str, dry_run: DryRun) -> Result<bool, Error> {
     let metadata = directory.join(METADATA);
-    let failed = |e: io::Error| format!("{}: {e}", metadata.display());
+    let failed = |e: io::Error| failure!("{}: {e}", metadata.display());
     let names = names(&metadata).map_err(failed)?;
     if !has_log(&names) {
         return Ok(false);
@@ -207,14 +208,14 @@ fn keeps_metadata(directory: &Path, purpose: &Purpose, cluster_id: &str, dry_run
     // Metadata that does not name its cluster yet gets the advice for this cluster.
     match (purpose, found == cluster_id || (found.is_empty() && !matches!(purpose, Purpose::Alone))) {
         (Purpose::Alone, true) => Ok(true),
-        (Purpose::Alone, false) => Err(format!(
+        (Purpose::Alone, false) => Err(failure!(
             "{shown} holds the metadata of another cluster: choose another directory, or start the node, which writes \
              the missing {META_PROPERTIES}"
         )),
-        (_, false) => Err(format!(
+        (_, false) => Err(failure!(
             "{shown} holds the metadata of another cluster, {found}: use that cluster ID, or choose another directory"
         )),
-        (_, true) => Err(format!(
+        (_, true) => Err(failure!(
             "{shown} holds the metadata of this cluster, and the file {META_PROPERTIES} beside it is missing: restore \
              that file from a backup. Or, if other controllers have the metadata, remove {shown} and format again: the \
              node then joins them as a new one"
@@ -246,7 +247,7 @@ fn is_unused(metadata: &Path, names: &[String]) -> io::Result<bool> {
 }
 
 /// Refuses levels that the first controllers would have to agree on.
-fn stored_levels(purpose: &Purpose, levels: FeatureLevels) -> Result<FeatureLevels, String> {
+fn stored_levels(purpose: &Purpose, levels: FeatureLevels) -> Result<FeatureLevels, Error> {
     let begins_alone = match purpose {
         Purpose::Alone => true,
         Purpose::Joins => false,
@@ -263,7 +264,7 @@ fn stored_levels(purpose: &Purpose, levels: FeatureLevels) -> Result<FeatureLeve
         return Ok(FeatureLevels::default());
     }
     let version = level_name(METADATA_VERSION, FeatureLevels::newest().level(METADATA_VERSION));
-    Err(format!(
+    Err(failure!(
         "--release-version and --feature cannot be used here: several controllers bootstrap the cluster together, \
          with the levels of {version}. Omit the flags, start the nodes, and then run `kafka-features \
          --bootstrap-server HOST:PORT downgrade --release-version RELEASE`, or `… downgrade --feature NAME=LEVEL`"
@@ -271,13 +272,13 @@ fn stored_levels(purpose: &Purpose, levels: FeatureLevels) -> Result<FeatureLeve
 }
 
 /// Checks that a formatted directory belongs to this node and cluster. The messages are Kafka's.
-fn check(found: &MetaProperties, path: &Path, config: &BrokerConfig, cluster_id: &str) -> Result<(), String> {
+fn check(found: &MetaProperties, path: &Path, config: &BrokerConfig, cluster_id: &str) -> Result<(), Error> {
     let (path, theirs, ours) = (path.display(), found.node_id, config.node_id);
     if found.cluster_id != cluster_id {
-        return Err(format!("Invalid cluster.id in: {path}. Expected {cluster_id}, but read {}", found.cluster_id));
+        return Err(failure!("Invalid cluster.id in: {path}. Expected {cluster_id}, but read {}", found.cluster_id));
     }
     if theirs != ours {
-        return Err(format!(
+        return Err(failure!(
             "Stored node id {theirs} doesn't match previous node id {ours} in {path}. If you moved your data, make \
              sure your configured node id matches. If you intend to create a new node, you should remove all data in \
              your data directories."
@@ -300,12 +301,12 @@ fn levels_of_release(metadata: i16) -> FeatureLevels {
 }
 
 /// Returns the feature levels that a new cluster begins with.
-fn first_levels(args: &Format) -> Result<FeatureLevels, String> {
+fn first_levels(args: &Format) -> Result<FeatureLevels, Error> {
     let features = args.features.iter().map(|feature| parse_level(feature)).collect::<Result<Vec<_>, _>>()?;
     let asked = features.iter().find(|(name, _)| name == METADATA_VERSION).map(|(_, level)| *level);
     let metadata = match (&args.release_version, asked) {
         (Some(_), Some(_)) => {
-            return Err("Use --release-version instead of --feature metadata.version=X to avoid ambiguity.".to_owned());
+            return Err("Use --release-version instead of --feature metadata.version=X to avoid ambiguity.".into());
         }
         (Some(release), None) => Some(find(release)?.level),
         (None, asked) => asked,
@@ -315,19 +316,19 @@ fn first_levels(args: &Format) -> Result<FeatureLevels, String> {
     for (name, level) in metadata.into_iter().chain(features) {
         let Some(feature) = Feature::find(&name) else {
             let names: Vec<&str> = FEATURES.iter().map(|feature| feature.name).collect();
-            return Err(format!("Unsupported feature: {name}. Supported features are: {}", names.join(", ")));
+            return Err(failure!("Unsupported feature: {name}. Supported features are: {}", names.join(", ")));
         };
         if name == KRAFT_VERSION && level == 1 {
             // So it is wherever others can join.
             continue;
         }
         if let Some((_, required)) = REQUIRED.into_iter().find(|(own, required)| *own == name && level < *required) {
-            return Err(format!(
+            return Err(failure!(
                 "{name} {level} is not supported: this version requires at least {required}. Omit the flag"
             ));
         }
         if !feature.supports(level) {
-            return Err(format!("{name} {level} is not supported: expected {}", feature.levels_in_words()));
+            return Err(failure!("{name} {level} is not supported: expected {}", feature.levels_in_words()));
         }
         first.set(&name, level);
     }
@@ -360,11 +361,11 @@ mod tests {
         BrokerConfig::of(&[("log.dirs", directory.to_str().expect("text")), ("node.id", "3")])
     }
 
-    fn formatted(directory: &Path, args: &str) -> Result<String, String> {
+    fn formatted(directory: &Path, args: &str) -> Result<String, Error> {
         formatted_with(&config(directory), args)
     }
 
-    fn formatted_with(config: &BrokerConfig, args: &str) -> Result<String, String> {
+    fn formatted_with(config: &BrokerConfig, args: &str) -> Result<String, Error> {
         let all = ["format", "--config", "unused"].into_iter().chain(args.split(' '));
         format(&Line::try_parse_from(all).unwrap_or_else(|e| panic!("{e}")).format, config)
     }
@@ -405,11 +406,11 @@ mod tests {
         assert_eq!(out, format!("Found log directory:\n  {shown}\n\nFound metadata: {metadata}\n\n"));
         assert!(is_good);
         let again = formatted(&directory, "-t my-cluster").expect_err("formatted already");
-        assert!(again.contains("is already formatted. Use --ignore-formatted to ignore"), "{again}");
+        assert!(again.message().contains("is already formatted. Use --ignore-formatted to ignore"), "{again}");
         let ignored = formatted(&directory, "-t my-cluster -g").expect("formatted already");
         assert_eq!(ignored, "All of the log directories are already formatted.\n");
         let other = formatted(&directory, "-t other -g").expect_err("another cluster");
-        assert!(other.ends_with("Expected other, but read my-cluster"), "{other}");
+        assert!(other.message().ends_with("Expected other, but read my-cluster"), "{other}");
     }
 
     #[test]
@@ -418,7 +419,7 @@ mod tests {
         formatted(root.path(), "-t a").expect("formats");
         fs::remove_file(root.path().join(META_PROPERTIES)).expect("the file");
         let other = formatted(root.path(), "-t b").expect_err("there is metadata");
-        assert!(other.contains("another cluster"), "{other}");
+        assert!(other.message().contains("another cluster"), "{other}");
         formatted(root.path(), "-t a").expect("formats");
         assert!(info(&[root.path()]).1);
     }
@@ -465,7 +466,7 @@ mod tests {
         let path = root.path().join(METADATA).join("snapshot");
         fs::write(path, encode_snapshot(&snapshot)).expect("written");
         let refused = repeat("-t a --standalone").expect_err("there is metadata");
-        assert!(refused.contains("is missing: restore that file"), "{refused}");
+        assert!(refused.message().contains("is missing: restore that file"), "{refused}");
     }
 
     #[test]
@@ -486,7 +487,7 @@ mod tests {
         assert_eq!(files(&member.join(METADATA)), [log_name(0)], "the second call has no users");
 
         let refused = formatted(&old, &format!("{users} -r 3.4")).expect_err("too old");
-        assert_eq!(refused, "SCRAM is only supported in metadata.version 3.5-IV2 or later.");
+        assert_eq!(refused.message(), "SCRAM is only supported in metadata.version 3.5-IV2 or later.");
     }
 
     #[test]
@@ -495,7 +496,7 @@ mod tests {
         let (fixed, dynamic) = (in_cluster(root.path(), &[1, 3]), in_cluster(root.path(), &[]));
         for (config, args) in [(&fixed, "-t a -r 4.0"), (&dynamic, "-t a -N -f group.version=0")] {
             let refused = formatted_with(config, args).expect_err("they cannot agree");
-            assert!(refused.contains("kafka-features --bootstrap-server HOST:PORT downgrade"), "{refused}");
+            assert!(refused.message().contains("kafka-features --bootstrap-server HOST:PORT downgrade"), "{refused}");
         }
         assert_eq!(files(root.path()), [""; 0], "nothing was written");
         formatted_with(&dynamic, "-t a -s -r 4.0").expect("one controller decides");
@@ -509,7 +510,7 @@ mod tests {
         fs::write(root.path().join(META_PROPERTIES), file).expect("the file");
         fs::write(root.path().join("bootstrap.checkpoint"), "x").expect("the file");
         let refused = formatted(root.path(), "-t a -g").expect_err("a directory of Kafka");
-        assert!(refused.contains("a data directory of Apache Kafka"), "{refused}");
+        assert!(refused.message().contains("a data directory of Apache Kafka"), "{refused}");
         assert_eq!(files(root.path()), ["bootstrap.checkpoint", META_PROPERTIES]);
         let (out, is_good) = info(&[root.path()]);
         assert!(out.contains("a data directory of Apache Kafka") && !is_good, "{out}");
@@ -517,7 +518,7 @@ mod tests {
 
     #[test]
     fn a_cluster_begins_with_the_chosen_levels() {
-        let levels = |args: &str| -> Result<[i16; 3], String> {
+        let levels = |args: &str| -> Result<[i16; 3], Error> {
             let root = tempfile::tempdir().expect("a directory");
             formatted(root.path(), args)?;
             let features = topics(root.path()).features;
@@ -542,8 +543,8 @@ mod tests {
             ("-t a\\b", Err("--cluster-id \"a\\\\b\": expected letters")),
         ] {
             match (levels(args), expected) {
-                (Err(found), Err(expected)) => assert!(found.starts_with(expected), "{args}: {found}"),
-                (found, expected) => assert_eq!(found, expected.map_err(str::to_owned), "{args}"),
+                (Err(found), Err(expected)) => assert!(found.message().starts_with(expected), "{args}: {found}"),
+                (found, expected) => assert_eq!(found, expected.map_err(Error::from), "{args}"),
             }
         }
     }

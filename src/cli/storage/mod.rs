@@ -25,6 +25,7 @@ use coreline_client::release_versions::{
 use coreline_cluster::controller::features::METADATA_VERSION;
 use coreline_cluster::controller::meta_properties::new_id;
 use coreline_config::BrokerConfig;
+use coreline_formats::Error;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
@@ -68,7 +69,7 @@ enum Command {
 }
 
 /// Returns what to print, and false if that tells of a problem.
-pub(crate) fn output(args: &Args) -> Result<(String, bool), String> {
+pub(crate) fn output(args: &Args) -> Result<(String, bool), Error> {
     let out = match (&args.command, args.json) {
         (Command::Info { config }, false) => return Ok(info(&directories(&read(config)?))),
         (Command::Info { config }, true) => return Ok(info_json(&directories(&read(config)?))),
@@ -98,7 +99,7 @@ pub(crate) fn output(args: &Args) -> Result<(String, bool), String> {
 }
 
 /// Formats a new data directory, as `kafka-storage format` does with these further flags.
-pub(crate) fn format_new(config: &BrokerConfig, cluster_id: &str, flags: &str) -> Result<(), String> {
+pub(crate) fn format_new(config: &BrokerConfig, cluster_id: &str, flags: &str) -> Result<(), Error> {
     let id = format!("--cluster-id={cluster_id}");
     // The settings are read already, so the name of a file is only there because the tool needs one.
     let fixed = ["kafka-storage", "format", "--config=server.properties", id.as_str()];
@@ -110,24 +111,24 @@ pub(crate) fn format_new(config: &BrokerConfig, cluster_id: &str, flags: &str) -
     Ok(())
 }
 
-fn read(config: &Path) -> Result<BrokerConfig, String> {
+fn read(config: &Path) -> Result<BrokerConfig, Error> {
     read_config(&StartArgs { config: Some(config.to_owned()), ..StartArgs::default() })
 }
 
 /// Returns the levels of all features for a release, in JSON.
-fn mapping_json(release: Option<&str>) -> Result<String, String> {
+fn mapping_json(release: Option<&str>) -> Result<String, Error> {
     let metadata = find(&or_newest(release))?.level;
     Ok(format!("{}\n", Value::from_iter(levels(metadata).chain([(METADATA_VERSION, metadata)]))))
 }
 
 /// Returns which other levels each of these feature levels needs, in JSON.
-fn dependencies_json(features: &[String]) -> Result<String, String> {
+fn dependencies_json(features: &[String]) -> Result<String, Error> {
     let describe = |feature: &String| {
         let (name, level) = parse_level(feature)?;
         let requires = Value::from_iter(needed_metadata_version(&name, level)?.map(|needs| (METADATA_VERSION, needs)));
         Ok(json!({ "feature": name, "level": level, "requires": requires }))
     };
-    Ok(format!("{}\n", features.iter().map(describe).collect::<Result<Value, String>>()?))
+    Ok(format!("{}\n", features.iter().map(describe).collect::<Result<Value, Error>>()?))
 }
 
 /// Returns the directories of a node, beginning with that of the metadata.
@@ -138,13 +139,14 @@ fn directories(config: &BrokerConfig) -> Vec<&Path> {
 /// Describes directories as [`info`] does, in JSON. The first one is also described at the top level.
 fn info_json(directories: &[&Path]) -> (String, bool) {
     let describe = |directory: &&Path| {
-        let found = properties(directory).and_then(|found| found.ok_or("the directory is not formatted".to_owned()));
+        let found =
+            properties(directory).and_then(|found| found.ok_or_else(|| "the directory is not formatted".into()));
         json!({
             "directory": directory.display().to_string(),
             "cluster_id": found.as_ref().ok().map(|found| &found.cluster_id),
             "node_id": found.as_ref().ok().map(|found| found.node_id),
             "directory_id": found.as_ref().ok().map(|found| &found.directory_id),
-            "problem": found.as_ref().err(),
+            "problem": found.as_ref().err().map(Error::message),
         })
     };
     let all: Vec<Value> = directories.iter().map(describe).collect();
@@ -171,7 +173,7 @@ fn info(directories: &[&Path]) -> (String, bool) {
             }
             (Ok(Some(_)), Some(_)) => {}
             (Ok(None), _) => problems.push(format!("{shown} is not formatted.")),
-            (Err(problem), _) => problems.push(problem),
+            (Err(problem), _) => problems.push(problem.into_message()),
         }
     }
     let list = |one: &str, several: &str, lines: &[String]| match lines.len() {

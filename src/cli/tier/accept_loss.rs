@@ -4,6 +4,7 @@ use super::StoreSettings;
 use crate::dry_run::DryRun;
 use coreline_client::in_words::{not_found, printable};
 use coreline_formats::ids::PartitionId;
+use coreline_formats::{Error, failure};
 use coreline_tiering::{Bucket, TierError};
 use serde_json::json;
 use std::ops::Range;
@@ -53,10 +54,10 @@ async fn give_up(bucket: &Bucket, args: &AcceptLossArgs) -> Result<Option<Vec<Lo
     Ok(losses)
 }
 
-pub(super) async fn run(args: &AcceptLossArgs) -> Result<String, String> {
+pub(super) async fn run(args: &AcceptLossArgs) -> Result<String, Error> {
     let (bucket, _) = StoreSettings::open(&args.settings.config()?).await?;
     let losses = give_up(&bucket, args).await.map_err(|error| error.to_string())?;
-    let losses = losses.ok_or_else(|| not_found("topic", &args.topic) + " in the object store")?;
+    let losses = losses.ok_or_else(|| failure!("{} in the object store", not_found("topic", &args.topic)))?;
     if args.json {
         let row = |Loss { id, offsets }: &Loss| {
             json!({

@@ -5,6 +5,7 @@ use crate::restore::check_tiered;
 use coreline_backup::{Archive, Head, Latest, incarnation_index};
 use coreline_client::in_words::{bytes, counted};
 use coreline_client::now_ms;
+use coreline_formats::Error;
 use coreline_formats::ids::PartitionId;
 use coreline_tiering::{Bucket, Origin};
 use futures_util::{StreamExt, stream};
@@ -29,7 +30,7 @@ impl BackupReport {
         archive: &Archive,
         topic: Option<&str>,
         verifies: bool,
-    ) -> Result<Option<Self>, String> {
+    ) -> Result<Option<Self>, Error> {
         let mut head = archive.head().await?;
         while let Some((read, _)) = head {
             let mut report = Self { head: read, ..Self::default() };
@@ -49,13 +50,13 @@ impl BackupReport {
         archive: &Archive,
         topic: Option<&str>,
         verifies: bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let Some(latest) = self.head.latest else { return Ok(()) };
         let (image, backup) = match archive.backup(latest.index).await?.and_then(|backup| Ok((backup.image()?, backup)))
         {
             Ok(found) => found,
             Err(problem) => {
-                self.problems.push(problem);
+                self.problems.push(problem.into_message());
                 return Ok(());
             }
         };
@@ -81,7 +82,8 @@ impl BackupReport {
             .map(async |(id, chain)| (*id, check_tiered(bucket, *id, (origin(*id), chain)).await))
             .buffered(PARTITIONS_AT_ONCE);
         while let Some((id, checked)) = checks.next().await {
-            problems.extend(checked.map_err(|error| error.to_string())?.err().map(|problem| described(id, problem)));
+            let loss = checked.map_err(|error| error.to_string())?.err();
+            problems.extend(loss.map(|loss| described(id, loss.into_message())));
         }
         let mut names = archive.names().await?;
         for (_, chunk) in backup.chunks() {

@@ -6,6 +6,7 @@ use coreline_backup::Archive;
 use coreline_client::in_words::{counted, not_found, printable};
 use coreline_client::now_ms;
 use coreline_formats::ids::TopicId;
+use coreline_formats::{Error, failure};
 use coreline_tiering::{Bucket, Incarnation};
 use serde_json::json;
 use uuid::Uuid;
@@ -44,7 +45,7 @@ pub(super) struct DiscardArgs {
     dry_run: DryRun,
 }
 
-pub(super) async fn take_over(args: &TakeOverArgs) -> Result<String, String> {
+pub(super) async fn take_over(args: &TakeOverArgs) -> Result<String, Error> {
     let config = args.settings.config()?;
     let (bucket, archive) = match &args.cluster_id {
         None => StoreSettings::open(&config).await?,
@@ -78,12 +79,12 @@ pub(super) async fn take_over(args: &TakeOverArgs) -> Result<String, String> {
     ))
 }
 
-pub(super) async fn discard(args: &DiscardArgs) -> Result<String, String> {
+pub(super) async fn discard(args: &DiscardArgs) -> Result<String, Error> {
     let (bucket, _) = StoreSettings::open(&args.settings.config()?).await?;
     let mut ids = bucket.partitions().await.map_err(|error| error.to_string())?;
     ids.retain(|id| id.topic == TopicId(args.topic_id));
     if ids.is_empty() {
-        return Err(not_found("topic id", args.topic_id) + " in the object store");
+        return Err(failure!("{} in the object store", not_found("topic id", args.topic_id)));
     }
     let (mut count, failed) = (0_usize, |error: coreline_tiering::TierError| error.to_string());
     for id in ids {

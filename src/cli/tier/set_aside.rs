@@ -6,6 +6,7 @@ use crate::table::table;
 use coreline_client::fetched_records::Fetched;
 use coreline_connection::FetchedBatches;
 use coreline_formats::ids::PartitionId;
+use coreline_formats::{Error, failure};
 use coreline_tiering::{Batches, Bucket, SetAside, TierError};
 use serde_json::json;
 
@@ -53,7 +54,7 @@ async fn find(bucket: &Bucket, args: &SetAsideArgs) -> Result<Vec<Found>, TierEr
 }
 
 /// Returns the list. Records are printed as they are downloaded.
-pub(super) async fn run(args: &SetAsideArgs) -> Result<String, String> {
+pub(super) async fn run(args: &SetAsideArgs) -> Result<String, Error> {
     let (bucket, _) = StoreSettings::open(&args.settings.config()?).await?;
     let found = find(&bucket, args).await.map_err(|error| error.to_string())?;
     if !args.records {
@@ -68,13 +69,13 @@ pub(super) async fn run(args: &SetAsideArgs) -> Result<String, String> {
                 crate::print_error(&problem);
                 is_complete = false;
             }
-            Err(error) => return Err(error.to_string()),
+            Err(error) => return Err(failure!("{error}")),
         }
     }
-    if is_complete { Ok(String::new()) } else { Err("the records of the named objects were left out".to_owned()) }
+    if is_complete { Ok(String::new()) } else { Err("the records of the named objects were left out".into()) }
 }
 
-fn lines(Found { topic, id, object }: &Found, batches: Batches) -> Result<String, String> {
+fn lines(Found { topic, id, object }: &Found, batches: Batches) -> Result<String, Error> {
     let fetched = FetchedBatches {
         topic: topic.clone(),
         partition: id.index.0,
@@ -85,7 +86,7 @@ fn lines(Found { topic, id, object }: &Found, batches: Batches) -> Result<String
     };
     let (decoded, mut out) = (Fetched::decode(fetched, object.offsets.start)?, Vec::new());
     if let Some(offset) = decoded.next_offset.filter(|offset| *offset < batches.end) {
-        return Err(format!("{topic}-{}: the batch at offset {offset} cannot be decoded", id.index));
+        return Err(failure!("{topic}-{}: the batch at offset {offset} cannot be decoded", id.index));
     }
     for record in &decoded.records {
         let fields = (text_or_hex(record.key.as_deref()), text_or_hex(record.value.as_deref()));

@@ -5,6 +5,7 @@ use super::{DAYS, existing_authority, parse_days, replace, valid};
 use crate::dry_run::DryRun;
 use crate::log::data_dir::names;
 use coreline_client::in_words::printable;
+use coreline_formats::{Error, failure};
 use serde_json::json;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -25,8 +26,8 @@ pub(super) struct RenewArgs {
 }
 
 /// Returns the PEM files in a directory, and down to `depth` levels below it.
-fn pem_files(directory: &Path, depth: usize) -> Result<Vec<PathBuf>, String> {
-    let mut all = names(directory).map_err(|cause| format!("{}: {cause}", directory.display()))?;
+fn pem_files(directory: &Path, depth: usize) -> Result<Vec<PathBuf>, Error> {
+    let mut all = names(directory).map_err(|cause| failure!("{}: {cause}", directory.display()))?;
     all.sort();
     let mut found = Vec::new();
     for path in all.iter().filter(|name| !name.starts_with('.')).map(|name| directory.join(name)) {
@@ -39,18 +40,18 @@ fn pem_files(directory: &Path, depth: usize) -> Result<Vec<PathBuf>, String> {
     Ok(found)
 }
 
-pub(super) fn renew(args: &RenewArgs, now: SystemTime) -> Result<String, String> {
-    let directory = std::path::absolute(&args.directory).map_err(|e| format!("{}: {e}", args.directory.display()))?;
+pub(super) fn renew(args: &RenewArgs, now: SystemTime) -> Result<String, Error> {
+    let directory = std::path::absolute(&args.directory).map_err(|e| failure!("{}: {e}", args.directory.display()))?;
     let (authority, validity) = (existing_authority(&directory, now)?, valid(now, args.days));
     let mut renewed = Vec::new();
     for file in pem_files(&directory, 1)? {
-        let text = fs::read(&file).map_err(|cause| format!("{}: {cause}", file.display()))?;
+        let text = fs::read(&file).map_err(|cause| failure!("{}: {cause}", file.display()))?;
         if let Some((name, hosts)) = authority.owner_of(&String::from_utf8_lossy(&text)) {
             renewed.push((file, authority.issue(&name, hosts, validity.clone())?));
         }
     }
     if renewed.is_empty() {
-        return Err(format!(
+        return Err(failure!(
             "{}: found no .pem file with a key and a certificate of this CA, here or one level below. Copy the nodes' \
              files into it, or create new ones with `coreline cluster init` or `coreline tls init`",
             directory.display()

@@ -6,8 +6,9 @@
 use crate::setting::settings_of_a_broker;
 use crate::table::shell_word;
 use coreline_client::acls::{Entry, Pattern, Resource};
-use coreline_client::{Admin, ClusterAccess, Trouble, error_reason};
+use coreline_client::{Admin, ClusterAccess, error_reason};
 use coreline_connection::Client;
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use coreline_security::Acl;
 use coreline_security::acl_binding::{Operation, Permission, ResourceKind, WILDCARD};
@@ -23,14 +24,15 @@ pub(crate) fn lost<'a>(
     access: &ClusterAccess,
     (from, to): (&str, &str),
     backed_up: impl IntoIterator<Item = &'a Acl>,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, Error> {
     let mut before: BTreeSet<Entry> =
         backed_up.into_iter().filter(|acl| acl.is_about(ResourceKind::Topic, from)).map(entry).collect();
     if from == to && before.is_empty() {
         return Ok(Vec::new());
     }
-    let unknown =
-        |why: Trouble| format!("the ACLs could not be read, so check that {to} has the denials of {from}: {why}");
+    let unknown = |why: Error| {
+        why.about(format_args!("the ACLs could not be read, so check that {to} has the denials of {from}"))
+    };
     let mut client = Client::connect(&access.servers, &access.options).map_err(|error| unknown(error.into()))?;
     before.extend(about(&mut client, from).map_err(unknown)?);
     let after = about(&mut client, to).map_err(unknown)?;
@@ -51,10 +53,10 @@ fn entry(acl: &Acl) -> Entry {
 }
 
 /// Returns the ACLs that apply to a name. A cluster without an authorizer has none.
-fn about(client: &mut Client, name: &str) -> Result<BTreeSet<Entry>, Trouble> {
+fn about(client: &mut Client, name: &str) -> Result<BTreeSet<Entry>, Error> {
     let wanted = Resource { kind: ResourceKind::Topic.code(), name: name.to_owned(), pattern: Pattern::Match as i8 };
     match Admin::new(client).describe_acls(&BTreeSet::from([wanted]), error_reason) {
-        Err(Trouble::Refused(code, _)) if code == ErrorCode::SecurityDisabled.code() => Ok(BTreeSet::new()),
+        Err(why) if why.has_code(ErrorCode::SecurityDisabled) => Ok(BTreeSet::new()),
         found => Ok(found?.into_values().flatten().collect()),
     }
 }

@@ -9,6 +9,7 @@ use coreline_config::Source;
 use coreline_config::retention::Changes;
 use coreline_connection::Client;
 use coreline_desired_state::state::{is_internal, is_of_brokers};
+use coreline_formats::Error;
 use std::collections::BTreeMap;
 
 /// Refuses new settings that delete records, unless that is accepted.
@@ -17,7 +18,7 @@ pub(super) fn check_loss(
     access: &ClusterAccess,
     (name, settings): (&str, &[NewSetting<'_>]),
     is_accepted: bool,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let changes = settings.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect();
     let cuts = record_loss::cuts(
         client,
@@ -28,20 +29,22 @@ pub(super) fn check_loss(
 }
 
 /// Refuses a deletion as a whole if it names an internal topic, as the output of `topic list` does.
-pub(super) fn check_not_internal(names: &[String]) -> Result<(), String> {
+pub(super) fn check_not_internal(names: &[String]) -> Result<(), Error> {
     if let Some(name) = names.iter().find(|name| is_of_brokers(name)) {
         let what = format!(
             "{name} is an internal topic, without which the cluster loses offsets, transactions or its audit log"
         );
-        return Err(refusal(&what, &["--force"]));
+        return Err(refusal(&what, &["--force"]).into());
     }
     match names.iter().find(|name| is_internal(name)) {
-        Some(name) => Err(refusal(&format!("deleting {name} deletes all schemas of the registry"), &["--force"])),
+        Some(name) => {
+            Err(refusal(&format!("deleting {name} deletes all schemas of the registry"), &["--force"]).into())
+        }
         None => Ok(()),
     }
 }
 
 /// Refuses a deletion that cannot be undone although the trash is on.
-pub(super) fn check_room_in_trash(access: &ClusterAccess, names: &[String]) -> Result<(), String> {
-    lack_of_room(access, names)?.map_or(Ok(()), |why| Err(refusal(&why, &["--accept-loss"])))
+pub(super) fn check_room_in_trash(access: &ClusterAccess, names: &[String]) -> Result<(), Error> {
+    lack_of_room(access, names)?.map_or(Ok(()), |why| Err(refusal(&why, &["--accept-loss"]).into()))
 }

@@ -11,6 +11,7 @@ use coreline_cluster::controller::replication_factor::ReplicaChooser;
 use coreline_config::racks::LEADER_RACKS;
 use coreline_connection::Client;
 use coreline_formats::ids::BrokerId;
+use coreline_formats::{Error, failure};
 use kafka_protocol::messages::MetadataResponse;
 use std::collections::BTreeMap;
 
@@ -25,18 +26,18 @@ pub(super) fn change(
     metadata: &MetadataResponse,
     factor: usize,
     dry_run: DryRun,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let (going_on, registered) = (Admin::new(client).reassignments()?, Admin::new(client).registered_brokers()?);
     // It is only a preference, so a user who may not describe the settings can still change the factor.
     let own = Admin::new(client).settings(Kind::Topic, name).unwrap_or_default();
     let racks = own.iter().map(key_and_value).find(|(key, _)| key == LEADER_RACKS).unwrap_or_default().1;
     let wanted = plan((name, LeaderRacks::new(&racks)), metadata, (&going_on, registered.as_deref()), factor)
-        .map_err(|why| format!("{name}: {why}"))?;
+        .map_err(|why| why.about(name))?;
     if wanted.is_empty() || dry_run.is_on {
         return Ok(());
     }
     match Admin::new(client).reassign(&wanted, true)?.into_iter().next() {
-        Some(((_, index), why)) => Err(format!("{name}-{index}: {why}")),
+        Some(((_, index), why)) => Err(failure!("{name}-{index}: {why}")),
         None => Ok(()),
     }
 }
@@ -48,7 +49,7 @@ fn plan(
     metadata: &MetadataResponse,
     (going_on, registered): (&Reassignments, Option<&[i32]>),
     factor: usize,
-) -> Result<Wanted, String> {
+) -> Result<Wanted, Error> {
     let brokers = metadata.brokers.iter().map(|broker| Candidate {
         id: BrokerId(broker.node_id.0),
         rack: broker.rack.as_ref().map(|rack| rack.as_str()),
@@ -99,13 +100,13 @@ mod tests {
         let metadata = MetadataResponse::default().with_topics(vec![topic]).with_brokers((1..=3).map(broker).collect());
         let moving = Reassignment { replicas: vec![2, 1], adding: vec![2], removing: vec![1] };
         let going_on = BTreeMap::from([(("t".to_owned(), 3), moving)]);
-        let plan = |factor| -> Result<Vec<(i32, Vec<i32>)>, String> {
+        let plan = |factor| -> Result<Vec<(i32, Vec<i32>)>, Error> {
             let wanted = plan(("t", LeaderRacks::default()), &metadata, (&going_on, None), factor)?.into_iter();
             Ok(wanted.map(|((_, index), replicas)| (index, replicas.unwrap_or_default())).collect())
         };
         assert_eq!(plan(2), Ok(vec![(0, vec![1, 2]), (2, vec![3, 1]), (3, vec![2, 1])]));
         assert_eq!(plan(1), Ok(vec![(1, vec![2])]));
-        assert!(plan(4).is_err_and(|why| why.contains("only 3 broker(s)")));
+        assert!(plan(4).is_err_and(|why| why.message().contains("only 3 broker(s)")));
         let without_3 = metadata.clone().with_brokers((1..=2).map(broker).collect());
         let wanted =
             super::plan(("t", LeaderRacks::default()), &without_3, (&going_on, Some(&[1, 2])), 2).expect("2 brokers");

@@ -11,6 +11,7 @@ use coreline_client::in_words::{counted, printable};
 use coreline_client::trash::{contents, id_of, problems, send};
 use coreline_client::{ClusterAccess, now_ms, running_groups};
 use coreline_connection::Client;
+use coreline_formats::Error;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::{decode_id, encode_id};
 use coreline_formats::protocol::manage_trash::{ManageTrashRequest, PURGE, REPLACE, TrashedTopic, UNDELETE};
@@ -69,9 +70,9 @@ pub(super) struct PurgeArgs {
 }
 
 /// Parses an id as `topic trash` or `topic describe` prints it.
-fn parse_id(text: &str) -> Result<TopicId, String> {
+fn parse_id(text: &str) -> Result<TopicId, Error> {
     let id = decode_id(text).or_else(|| text.parse().ok().map(TopicId)).filter(|id| !id.0.is_nil());
-    id.ok_or_else(|| "expected a topic id, as `coreline topic trash` prints it".to_owned())
+    id.ok_or_else(|| "expected a topic id, as `coreline topic trash` prints it".into())
 }
 
 fn span(ms: i64) -> String {
@@ -93,7 +94,7 @@ fn to_json(topic: &TrashedTopic) -> Value {
         "has_lost_records": topic.has_lost_records, "was_mirrored": topic.was_mirrored })
 }
 
-pub(super) fn list(client: &mut Client, as_json: bool) -> Result<String, String> {
+pub(super) fn list(client: &mut Client, as_json: bool) -> Result<String, Error> {
     let (topics, now_ms) = (contents(client)?, now_ms());
     if as_json {
         return Ok(format!("{}\n", topics.iter().map(to_json).collect::<Value>()));
@@ -121,10 +122,10 @@ fn check_names(
     access: &ClusterAccess,
     args: &UndeleteArgs,
     held: &BTreeMap<String, TopicId>,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let mut objections = Vec::new();
     if let ([from], Some(to)) = (&args.names[..], &args.new_name) {
-        let lost = denials::lost(access, (from, to), []).unwrap_or_else(|why| vec![why]);
+        let lost = denials::lost(access, (from, to), []).unwrap_or_else(|why| vec![why.into_message()]);
         lost.iter().for_each(|sentence| note(format_args!("WARNING: {}", printable(sentence))));
         objections.extend((!lost.is_empty()).then(|| format!("{to} may be open to more clients than {from} was")));
     }
@@ -149,7 +150,7 @@ fn check_names(
             }));
         }
     }
-    if objections.is_empty() { Ok(()) } else { Err(refusal(&objections.join("; "), &["--force"])) }
+    if objections.is_empty() { Ok(()) } else { Err(refusal(&objections.join("; "), &["--force"]).into()) }
 }
 
 /// Says what an operator should know about a topic that comes back as `name`.
@@ -175,7 +176,7 @@ fn note_effects(topic: &TrashedTopic, name: &str) {
 }
 
 /// Returns the ids of the topics that have the wanted names now, by name.
-fn holders(client: &mut Client, args: &UndeleteArgs) -> Result<BTreeMap<String, TopicId>, String> {
+fn holders(client: &mut Client, args: &UndeleteArgs) -> Result<BTreeMap<String, TopicId>, Error> {
     let found =
         client.metadata(Some(&args.next_names()))?.topics.into_iter().filter(|(_, topic)| topic.error_code == 0);
     Ok(found.map(|(name, topic)| (name, TopicId(topic.id))).collect())
@@ -186,7 +187,7 @@ pub(super) fn undelete(
     access: &ClusterAccess,
     args: &UndeleteArgs,
     as_json: bool,
-) -> Result<String, String> {
+) -> Result<String, Error> {
     let settings = args.set.iter().map(|one| setting(one).map(|(key, value)| (key.to_owned(), value)));
     let request = ManageTrashRequest {
         action: if args.replace { REPLACE } else { UNDELETE },
@@ -224,7 +225,7 @@ pub(super) fn undelete(
     Ok(lines(topics.iter().map(|topic| format!("{verb} {}{renamed}", topic.name))))
 }
 
-pub(super) fn purge(client: &mut Client, args: &PurgeArgs, as_json: bool) -> Result<String, String> {
+pub(super) fn purge(client: &mut Client, args: &PurgeArgs, as_json: bool) -> Result<String, Error> {
     let names =
         if args.all { contents(client)?.into_iter().map(|topic| topic.name).collect() } else { args.names.clone() };
     let (id, validate_only) = (args.id.unwrap_or_default().0, args.dry_run.is_on);

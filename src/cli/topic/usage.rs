@@ -6,6 +6,7 @@ use crate::terminal::note;
 use coreline_client::in_words::{counted, printable};
 use coreline_client::now_ms;
 use coreline_client::topic_use::{Use, Uses};
+use coreline_formats::{Error, failure};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ const NAMED_MAX: usize = 20;
 /// Asks for the use of topics, and says what may be missing. A failure is no reason to withhold the rest of the output.
 pub(super) fn gather(common: &CommonArgs, names: &[String]) -> Uses {
     let gathered = common.access(TIMEOUT).and_then(|access| Uses::gather(&access, names, true));
-    let uses = gathered.unwrap_or_else(|why| Uses { failures: [why].into(), ..Uses::default() });
+    let uses = gathered.unwrap_or_else(|why| Uses { failures: [why.into_message()].into(), ..Uses::default() });
     // Kafka tells nothing, which needs no warning each time.
     if uses.topics.is_empty() || uses.topics.values().any(|each| each.times.is_some()) {
         uses.failures
@@ -62,12 +63,12 @@ pub(super) fn note_users(name: &str, used: &Use) {
 }
 
 /// Returns those of the topics that nobody has used for a time. Each comes with its row for JSON.
-pub(super) fn unused(common: &CommonArgs, topics: Vec<(String, Value)>, period_ms: i64) -> Result<String, String> {
+pub(super) fn unused(common: &CommonArgs, topics: Vec<(String, Value)>, period_ms: i64) -> Result<String, Error> {
     let (names, since_ms) =
         (Vec::from_iter(topics.iter().map(|(name, _)| name.clone())), now_ms().saturating_sub(period_ms));
     let uses = Uses::times(&common.access(TIMEOUT)?, &names)?;
     if let Some(why) = uses.failures.first() {
-        return Err(format!("the use of topics is unknown, because a broker does not tell: {}", printable(why)));
+        return Err(failure!("the use of topics is unknown, because a broker does not tell: {}", printable(why)));
     }
     let (mut rows, mut unused, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
     for (name, mut row) in topics {

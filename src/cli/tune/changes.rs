@@ -4,6 +4,7 @@
 use super::host::Host;
 use crate::dry_run::DryRun;
 use crate::log::data_dir::write_file;
+use coreline_formats::{Error, failure};
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -54,7 +55,7 @@ fn explained(cause: &io::Error) -> String {
 }
 
 /// Makes the changes. One that fails does not stop the others.
-pub(super) fn apply(host: &Host, changes: Vec<Change>, dry_run: DryRun) -> Result<Vec<Attempt>, String> {
+pub(super) fn apply(host: &Host, changes: Vec<Change>, dry_run: DryRun) -> Result<Vec<Attempt>, Error> {
     if changes.is_empty() {
         return Ok(Vec::new());
     }
@@ -66,12 +67,12 @@ pub(super) fn apply(host: &Host, changes: Vec<Change>, dry_run: DryRun) -> Resul
             None => record.push(change.clone()),
         }
     }
-    dry_run.or_else(|| write_record(host, &record)).map_err(|why| format!("nothing was changed: {why}"))?;
+    dry_run.or_else(|| write_record(host, &record)).map_err(|why| why.about("nothing was changed"))?;
     Ok(changes.into_iter().map(|change| attempt(host, change, dry_run)).collect())
 }
 
 /// Restores the recorded values, unless something else has changed them since. What fails stays in the record.
-pub(super) fn undo(host: &Host, dry_run: DryRun) -> Result<Vec<Attempt>, String> {
+pub(super) fn undo(host: &Host, dry_run: DryRun) -> Result<Vec<Attempt>, Error> {
     let (record, mut attempts, mut left) = (read_record(host)?, Vec::new(), Vec::new());
     for applied in record.iter().rev() {
         let change = Change { path: applied.path.clone(), from: applied.to.clone(), to: applied.from.clone() };
@@ -93,18 +94,18 @@ pub(super) fn undo(host: &Host, dry_run: DryRun) -> Result<Vec<Attempt>, String>
     Ok(attempts)
 }
 
-fn read_record(host: &Host) -> Result<Vec<Change>, String> {
+fn read_record(host: &Host) -> Result<Vec<Change>, Error> {
     let file = host.real(RECORD);
     match fs::read(&file) {
         Ok(bytes) => serde_json::from_slice(&bytes).map_err(|cause| {
-            format!("{} is corrupt: {cause}; delete it, and reboot to restore the previous values", file.display())
+            failure!("{} is corrupt: {cause}; delete it, and reboot to restore the previous values", file.display())
         }),
         Err(cause) if cause.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-        Err(cause) => Err(format!("cannot read {}: {}", file.display(), explained(&cause))),
+        Err(cause) => Err(failure!("cannot read {}: {}", file.display(), explained(&cause))),
     }
 }
 
-fn write_record(host: &Host, record: &[Change]) -> Result<(), String> {
+fn write_record(host: &Host, record: &[Change]) -> Result<(), Error> {
     let file = host.real(RECORD);
     let write = || {
         if record.is_empty() {
@@ -113,5 +114,5 @@ fn write_record(host: &Host, record: &[Change]) -> Result<(), String> {
         file.parent().map_or(Ok(()), fs::create_dir_all)?;
         write_file(&file, &serde_json::to_vec_pretty(record)?)
     };
-    write().map_err(|cause| format!("cannot write {}: {}", file.display(), explained(&cause)))
+    write().map_err(|cause| failure!("cannot write {}: {}", file.display(), explained(&cause)))
 }

@@ -2,6 +2,7 @@
 //! and only this module opens them.
 
 use super::kernel_text::selected;
+use coreline_formats::{Error, failure};
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -16,10 +17,10 @@ pub(super) struct Host {
 }
 
 impl Host {
-    pub(super) fn at(root: &Path) -> Result<Self, String> {
-        let canonical = root.canonicalize().map_err(|cause| format!("--root {}: {cause}", root.display()))?;
+    pub(super) fn at(root: &Path) -> Result<Self, Error> {
+        let canonical = root.canonicalize().map_err(|cause| failure!("--root {}: {cause}", root.display()))?;
         if !["sys", "proc"].iter().all(|name| canonical.join(name).is_dir()) {
-            return Err(format!("--root {}: expected a directory that contains sys and proc", root.display()));
+            return Err(failure!("--root {}: expected a directory that contains sys and proc", root.display()));
         }
         Ok(Self { root: canonical })
     }

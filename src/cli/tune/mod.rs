@@ -25,6 +25,7 @@ use checks::{CHECKS, Check, Finding, State};
 use clap::builder::PossibleValuesParser;
 use coreline_client::in_words::printable;
 use coreline_config::{BrokerConfig, Override, parse_override};
+use coreline_formats::Error;
 use host::Host;
 use machine::Machine;
 use serde_json::{Value, json};
@@ -74,7 +75,7 @@ pub fn run(args: &TuneArgs) -> ExitCode {
 }
 
 /// Returns the output, and whether the exit code is 0.
-fn tune(args: &TuneArgs) -> Result<(String, bool), String> {
+fn tune(args: &TuneArgs) -> Result<(String, bool), Error> {
     let host = Host::at(&args.root)?;
     let has_no_failure = |attempts: &[Attempt]| attempts.iter().all(|attempt| attempt.outcome != Outcome::Failed);
     if args.undo {
@@ -104,16 +105,16 @@ fn tune(args: &TuneArgs) -> Result<(String, bool), String> {
     Ok((text, if args.apply { has_no_failure(&attempts) } else { is_tuned(&findings) }))
 }
 
-fn read_config(args: &TuneArgs, host: &Host) -> Result<BrokerConfig, String> {
+fn read_config(args: &TuneArgs, host: &Host) -> Result<BrokerConfig, Error> {
     let file = args.config.clone().or_else(|| Some(host.real(USUAL_CONFIG)).filter(|file| file.exists()));
-    load(file.as_deref(), &[], &args.overrides)?.config.map_err(|errors| joined(errors, "; "))
+    load(file.as_deref(), &[], &args.overrides)?.config.map_err(|errors| joined(errors, "; ").into())
 }
 
 /// Returns what `coreline tune --json` prints about the node in this process. It changes nothing.
 pub(super) fn report_of_this_node(config: &BrokerConfig) -> Value {
     match Host::at(Path::new("/")) {
         Ok(host) => to_json(&inspect(&Machine::of(&host, config, Some("self".to_owned())), &[]), &[]),
-        Err(why) => json!({ "error": why }),
+        Err(why) => json!({ "error": why.message() }),
     }
 }
 

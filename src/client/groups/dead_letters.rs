@@ -1,12 +1,12 @@
 //! Reads the letters of one share group from a dead-letter topic.
 
-use crate::Trouble;
 use crate::fetched_records::Record;
 use crate::leaders::{Leaders, Topics};
 use crate::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader, Start};
 use coreline_connection::{Cluster, OffsetSpec};
 use coreline_formats::protocol::share::redrive::{HEADER_PREFIX, IDENTITY_HEADER, Position};
 use coreline_formats::protocol::topic_name;
+use coreline_formats::{Error, failure};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use uuid::Uuid;
@@ -91,8 +91,8 @@ pub fn read(
     mut leaders: Leaders,
     (topic, group): (&str, &str),
     patience: Duration,
-    check: &dyn Fn(usize) -> Result<(), Trouble>,
-) -> Result<Letters, Trouble> {
+    check: &dyn Fn(usize) -> Result<(), Error>,
+) -> Result<Letters, Error> {
     let partitions = leaders.partitions(&Topics::Named(vec![topic.to_owned()]))?;
     // A topic that was undeleted under another name has kept its id.
     let names: BTreeMap<Uuid, String> =
@@ -115,19 +115,19 @@ pub fn read(
                 }
                 let known = letters.by_source.entry(source).or_default();
                 if known.last().is_some_and(|last| last.position >= letter.position) {
-                    return Err(format!("{topic} was truncated while it was read: try again").into());
+                    return Err(failure!("{topic} was truncated while it was read: try again"));
                 }
                 known.push(letter);
                 count += 1;
             }
         }
         if reader.outage() > patience {
-            return Err(format!("{topic} cannot be read: see `coreline status`").into());
+            return Err(failure!("{topic} cannot be read: see `coreline status`"));
         }
         check(count)?;
     }
     if id_in(reader.leaders().refresh(Some(&[topic]))?) != topic_id {
-        return Err(format!("{topic} was deleted while it was read: try again").into());
+        return Err(failure!("{topic} was deleted while it was read: try again"));
     }
     Ok(letters)
 }

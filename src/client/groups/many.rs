@@ -3,8 +3,8 @@
 
 use super::committed::committed_offsets;
 use super::{Groups, Listed, TopicPartition, group_id};
-use crate::Trouble;
 use coreline_connection::OffsetSpec;
+use coreline_formats::Error;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseTopics;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ShareGroupDescribeRequest,
@@ -23,7 +23,7 @@ pub type Lags = BTreeMap<String, BTreeMap<String, i64>>;
 type Offsets = BTreeMap<String, Vec<OffsetFetchResponseTopics>>;
 
 /// Is called regularly with the number of groups that were asked. An error ends the work.
-pub(crate) type Tell<'a> = &'a mut dyn FnMut(usize) -> Result<(), String>;
+pub(crate) type Tell<'a> = &'a mut dyn FnMut(usize) -> Result<(), Error>;
 
 impl Groups {
     /// Returns the address of each coordinator with its groups, in portions for one request. Groups that were listed
@@ -31,7 +31,7 @@ impl Groups {
     fn by_coordinator<'a>(
         &mut self,
         groups: impl Iterator<Item = &'a Listed>,
-    ) -> Result<Vec<(String, Vec<GroupId>)>, Trouble> {
+    ) -> Result<Vec<(String, Vec<GroupId>)>, Error> {
         let mut found: BTreeMap<String, Vec<GroupId>> = BTreeMap::new();
         for Listed { group, .. } in groups {
             let (address, _) = self.cluster.coordinator(group)?;
@@ -44,7 +44,7 @@ impl Groups {
         Ok(portions)
     }
 
-    fn committed(&mut self, groups: &[Listed], tell: Tell<'_>) -> Result<Offsets, Trouble> {
+    fn committed(&mut self, groups: &[Listed], tell: Tell<'_>) -> Result<Offsets, Error> {
         let (mut committed, mut asked) = (Offsets::new(), 0);
         // Share groups have no committed offsets.
         for (address, groups) in self.by_coordinator(groups.iter().filter(|group| group.kind != "Share"))? {
@@ -58,7 +58,7 @@ impl Groups {
     }
 
     /// Returns how far groups are behind.
-    pub fn lags(&mut self, groups: &[Listed], tell: Tell<'_>) -> Result<Lags, Trouble> {
+    pub fn lags(&mut self, groups: &[Listed], tell: Tell<'_>) -> Result<Lags, Error> {
         let committed = self.committed(groups, tell)?;
         let mut partitions: BTreeSet<TopicPartition> = BTreeSet::new();
         for topic in committed.values().flatten() {
@@ -75,12 +75,12 @@ impl Groups {
         ends: impl IntoIterator<Item = (&'a TopicPartition, i64)>,
         groups: &[Listed],
         tell: Tell<'_>,
-    ) -> Result<Lags, Trouble> {
+    ) -> Result<Lags, Error> {
         Ok(lags(&self.committed(groups, tell)?, ends))
     }
 
     /// Returns the number of members of groups. Those that cannot be described are missing.
-    pub fn member_counts(&mut self, groups: &[Listed]) -> Result<BTreeMap<String, usize>, Trouble> {
+    pub fn member_counts(&mut self, groups: &[Listed]) -> Result<BTreeMap<String, usize>, Error> {
         let (empty, others): (Vec<&Listed>, Vec<&Listed>) = groups.iter().partition(|group| group.state == "Empty");
         let mut counts: BTreeMap<String, usize> = empty.iter().map(|group| (group.group.clone(), 0)).collect();
         let of_type = |kind: &'static str| others.iter().copied().filter(move |group| group.kind == kind);

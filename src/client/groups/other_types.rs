@@ -2,7 +2,8 @@
 
 use super::{Description, Groups, Member, group_id, the_group};
 use crate::topic_changes::check;
-use crate::{Admin, Trouble, check_code};
+use crate::{Admin, check_code};
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::streams_group_describe_response::{DescribedGroup, TaskIds};
 use kafka_protocol::messages::{
@@ -26,7 +27,7 @@ fn input_partitions(group: &DescribedGroup, tasks: &[TaskIds]) -> BTreeMap<Strin
 
 impl Groups {
     /// Describes a Streams group with its topology and its tasks.
-    pub fn describe_tasks(&mut self, group: &str) -> Result<DescribedGroup, Trouble> {
+    pub fn describe_tasks(&mut self, group: &str) -> Result<DescribedGroup, Error> {
         let request = StreamsGroupDescribeRequest::default().with_group_ids(vec![group_id(group)]);
         let code =
             |response: &StreamsGroupDescribeResponse| response.groups.first().map_or(0, |group| group.error_code);
@@ -37,7 +38,7 @@ impl Groups {
     }
 
     /// Describes a Streams group. A member has the input partitions of its active tasks.
-    pub(super) fn describe_streams(&mut self, group: &str) -> Result<Description, Trouble> {
+    pub(super) fn describe_streams(&mut self, group: &str) -> Result<Description, Error> {
         let found = self.describe_tasks(group)?;
         let subtopologies = found.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
         // While one of these topics is missing, no member has a task.
@@ -69,7 +70,7 @@ impl Groups {
     }
 
     /// Deletes internal topics of a Streams group. Those that do not exist are skipped.
-    pub fn delete_internal_topics(&mut self, group: &str, topics: &BTreeSet<String>) -> Result<(), Trouble> {
+    pub fn delete_internal_topics(&mut self, group: &str, topics: &BTreeSet<String>) -> Result<(), Error> {
         if topics.is_empty() {
             return Ok(());
         }
@@ -83,7 +84,7 @@ impl Groups {
     }
 
     /// Describes a share group. Several members may have the same partition.
-    pub(super) fn describe_share_members(&mut self, group: &str) -> Result<Description, Trouble> {
+    pub(super) fn describe_share_members(&mut self, group: &str) -> Result<Description, Error> {
         let request = ShareGroupDescribeRequest::default().with_group_ids(vec![group_id(group)]);
         let code = |response: &ShareGroupDescribeResponse| response.groups.first().map_or(0, |group| group.error_code);
         let response = self.cluster.call_coordinator(group, |client| client.call(&request), code)?;

@@ -7,10 +7,11 @@ use super::dead_letters::{self, DeadLetter, RecordId, Source};
 use crate::in_words::{counted, not_found, printable};
 use crate::leaders::{Leaders, may_find_leader};
 use crate::settings::{Extra, Kind};
-use crate::{Admin, ClusterAccess, Trouble, check_code, error_reason};
+use crate::{Admin, ClusterAccess, check_code, error_reason, refused_with_reason};
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::share::redrive::{Letter, Position, RedriveRequest, Verdict};
+use coreline_formats::{Error, failure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -40,13 +41,10 @@ pub struct Selection {
 }
 
 /// Parses an offset, or a range such as `10-19`.
-pub fn parse_offsets(text: &str) -> Result<RangeInclusive<i64>, String> {
+pub fn parse_offsets(text: &str) -> Result<RangeInclusive<i64>, Error> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let range = first.trim().parse().and_then(|first| Ok(first..=last.trim().parse()?));
-    range
-        .ok()
-        .filter(|range| !range.is_empty())
-        .ok_or_else(|| "expected an offset, or a range such as 10-19".to_owned())
+    range.ok().filter(|range| !range.is_empty()).ok_or_else(|| "expected an offset, or a range such as 10-19".into())
 }
 
 impl Selection {
@@ -114,7 +112,7 @@ pub struct Redrive {
     entries: BTreeMap<Source, Vec<Entry>>,
 }
 
-fn dead_letter_topic(access: &ClusterAccess, group: &str) -> Result<String, Trouble> {
+fn dead_letter_topic(access: &ClusterAccess, group: &str) -> Result<String, Error> {
     let mut client = Client::connect(&access.servers, &access.options)?;
     let mut results = Admin::new(&mut client).describe_configs(Kind::Group, &[group], None, Extra::Nothing)?;
     let described = results.pop().unwrap_or_default();
@@ -124,32 +122,26 @@ fn dead_letter_topic(access: &ClusterAccess, group: &str) -> Result<String, Trou
     let name =
         name.and_then(|setting| setting.value).map(|name| name.trim().to_owned()).filter(|name| !name.is_empty());
     name.ok_or_else(|| {
-        format!(
+        failure!(
             "{} has no dead-letter topic: set {TOPIC_SETTING}, or name the topic that has its letters",
             printable(group)
         )
-        .into()
     })
 }
 
 impl Redrive {
     /// Reads the letters of a group, and asks the brokers which of the selected ones can be redriven. Changes nothing.
-    pub fn plan(
-        access: &ClusterAccess,
-        group: &str,
-        selection: &Selection,
-        limits: Limits<'_>,
-    ) -> Result<Self, Trouble> {
+    pub fn plan(access: &ClusterAccess, group: &str, selection: &Selection, limits: Limits<'_>) -> Result<Self, Error> {
         let mut groups = Groups::connect(&access.servers, &access.options)?;
         let listed = groups.find(group)?.ok_or_else(|| not_found("group", group))?;
         if listed.kind != super::share::SHARE {
-            return Err(format!("{} is not a share group: only those have dead letters", printable(group)).into());
+            return Err(failure!("{} is not a share group: only those have dead letters", printable(group)));
         }
         let has_members = !groups.describe_as(&listed.kind, group)?.members.is_empty();
         let topic = selection.dead_letter_topic.clone().map_or_else(|| dead_letter_topic(access, group), Ok)?;
         let check = |letters| match letters <= limits.letters_max && (limits.may_go_on)() {
             true => Ok(()),
-            false => Err(format!("{topic} has too many letters: use the command line").into()),
+            false => Err(failure!("{topic} has too many letters: use the command line")),
         };
         let leaders = Leaders::connect(&access.servers, &access.options)?;
         let letters = dead_letters::read(leaders, (&topic, group), limits.patience, &check)?;
@@ -192,7 +184,7 @@ impl Redrive {
     }
 
     /// Redrives the letters that are ready. While a partition is full, it waits for the group's consumers.
-    pub fn apply(&mut self, access: &ClusterAccess, limits: Limits<'_>) -> Result<(), Trouble> {
+    pub fn apply(&mut self, access: &ClusterAccess, limits: Limits<'_>) -> Result<(), Error> {
         self.entries.values_mut().flatten().for_each(|entry| entry.is_open = entry.status == Status::Ready);
         self.run(access, limits, false, &|_| true)
     }
@@ -212,13 +204,13 @@ impl Redrive {
     }
 
     /// Fails if letters are left for a later run.
-    pub fn check_complete(&self) -> Result<(), String> {
+    pub fn check_complete(&self) -> Result<(), Error> {
         let mut left = self.letters().filter_map(|(source, _, status)| match status {
             Status::Left(why) => Some((source, why)),
             _ => None,
         });
         let Some((Source { topic, partition, .. }, why)) = left.next() else { return Ok(()) };
-        Err(format!(
+        Err(failure!(
             "{} left; redrive again to continue. {topic}-{partition}: {why}",
             counted(left.count() + 1, "letter")
         ))
@@ -231,7 +223,7 @@ impl Redrive {
         limits: Limits<'_>,
         validate_only: bool,
         is_read: &dyn Fn(&Source) -> bool,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), Error> {
         let leaders = Leaders::connect(&access.servers, &access.options)?;
         let request = RedriveRequest { group: self.group.clone(), validate_only, ..RedriveRequest::default() };
         let mut sender = Sender { leaders, request, has_members: self.has_members, may_go_on: limits.may_go_on };
@@ -239,13 +231,13 @@ impl Redrive {
         loop {
             for (source, entries) in self.entries.iter_mut().filter(|(_, all)| all.iter().any(|each| each.is_open)) {
                 sender.request.letters_in = (self.topic_id, source.letters_partition);
-                let Err(trouble) = sender.send(source, entries, is_read(source)) else { continue };
-                if matches!(trouble, Trouble::Refused(code, _) if is_about_group(code)) {
-                    return Err(trouble);
+                let Err(error) = sender.send(source, entries, is_read(source)) else { continue };
+                if error.code().is_some_and(is_about_group) {
+                    return Err(error);
                 }
-                let (is_open, why) = (matches!(trouble, Trouble::Passing(_)), Arc::from(trouble.to_string()));
+                let why: Arc<str> = Arc::from(error.message());
                 for entry in entries.iter_mut().filter(|entry| entry.is_open) {
-                    (entry.status, entry.is_open) = (Status::Left(Arc::clone(&why)), is_open);
+                    (entry.status, entry.is_open) = (Status::Left(Arc::clone(&why)), error.is_transient());
                 }
                 // The leader may have changed. If this fails, so does the next request, and tells why.
                 let _ = sender.leaders.refresh(Some(&[]));
@@ -297,7 +289,7 @@ struct Sender<'a> {
 
 impl Sender<'_> {
     /// Sends the open letters of a source until one must wait. The error is about all that are still open.
-    fn send(&mut self, source: &Source, entries: &mut [Entry], is_read: bool) -> Result<(), Trouble> {
+    fn send(&mut self, source: &Source, entries: &mut [Entry], is_read: bool) -> Result<(), Error> {
         let topic_id = self.topic_id(&source.topic)?;
         for entry in entries.iter_mut().filter(|entry| entry.is_open) {
             let why = match (topic_id, entry.letter.record.topic_id) {
@@ -321,7 +313,7 @@ impl Sender<'_> {
             for ((index, _), verdict) in some.iter().zip(self.call(source, some)?) {
                 match self.status(verdict) {
                     Ok(status) => (entries[*index].status, entries[*index].is_open) = (status, false),
-                    Err(trouble) => wait = Some(trouble),
+                    Err(error) => wait = Some(error),
                 }
             }
             wait.map_or(Ok(()), Err)?;
@@ -330,7 +322,7 @@ impl Sender<'_> {
     }
 
     /// Returns the id of a topic; `None` if it does not exist.
-    fn topic_id(&mut self, topic: &str) -> Result<Option<Uuid>, Trouble> {
+    fn topic_id(&mut self, topic: &str) -> Result<Option<Uuid>, Error> {
         self.check_time()?;
         if !self.leaders.cluster().topics.contains_key(topic) {
             self.leaders.refresh(Some(&[topic]))?;
@@ -343,11 +335,11 @@ impl Sender<'_> {
         }
     }
 
-    fn check_time(&self) -> Result<(), Trouble> {
+    fn check_time(&self) -> Result<(), Error> {
         if (self.may_go_on)() { Ok(()) } else { Err("the time for one page is over".into()) }
     }
 
-    fn call(&mut self, source: &Source, letters: &[(usize, Letter)]) -> Result<Vec<Verdict>, Trouble> {
+    fn call(&mut self, source: &Source, letters: &[(usize, Letter)]) -> Result<Vec<Verdict>, Error> {
         self.check_time()?;
         self.request.letters = letters.iter().map(|(_, letter)| *letter).collect();
         let leader = self.leaders.of(&source.topic, source.partition)?;
@@ -362,7 +354,7 @@ impl Sender<'_> {
         verdicts.filter(|all| all.len() == letters.len()).ok_or_else(|| "invalid RedriveRecords response".into())
     }
 
-    fn status(&self, verdict: Verdict) -> Result<Status, Trouble> {
+    fn status(&self, verdict: Verdict) -> Result<Status, Error> {
         let full = "the partition has reached share.partition.max.record.locks or its memory limit";
         match verdict {
             Verdict::Earlier if self.request.validate_only => Ok(Status::Earlier),
@@ -373,12 +365,12 @@ impl Sender<'_> {
             Verdict::Compacted => Ok(Status::Gone("compaction has removed the record")),
             Verdict::Truncated => Ok(Status::Gone("the record was truncated from the log, as by an unclean election")),
             Verdict::Full if self.has_members => {
-                Err(Trouble::Passing(format!("{full}, and its consumers finish no records")))
+                Err(Error::transient(format!("{full}, and its consumers finish no records")))
             }
-            Verdict::Full => Err(format!("{full}: start consumers").into()),
-            Verdict::Later => Err(Trouble::Passing(
-                "the log or the dead-letter topic is not available: see `coreline status`".to_owned(),
-            )),
+            Verdict::Full => Err(failure!("{full}: start consumers")),
+            Verdict::Later => {
+                Err(Error::transient("the log or the dead-letter topic is not available: see `coreline status`"))
+            }
             Verdict::TooScattered => {
                 Err("too many letters between redriven ones are left: redrive them, or delete them from their topic"
                     .into())
@@ -387,10 +379,10 @@ impl Sender<'_> {
     }
 }
 
-fn trouble(code: i16, message: Option<&str>) -> Trouble {
+fn trouble(code: i16, message: Option<&str>) -> Error {
     let passes =
         may_find_leader(code) || [ErrorCode::RequestTimedOut, ErrorCode::UnknownTopicId].contains(&code.into());
-    if passes { Trouble::Passing(error_reason(code, message)) } else { Trouble::with_reason(code, message) }
+    if passes { Error::transient(error_reason(code, message)) } else { refused_with_reason(code, message) }
 }
 
 #[cfg(test)]

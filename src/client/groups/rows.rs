@@ -1,9 +1,9 @@
 //! The partitions of a group, each with its committed offset and the member that reads it.
 
 use super::{Committed, Description, Groups, Member, TopicPartition};
-use crate::Trouble;
 use crate::lateness::Lag;
 use coreline_connection::OffsetSpec;
+use coreline_formats::Error;
 use std::collections::BTreeMap;
 
 /// A partition with its committed offset and the member that it is assigned to. Members without partitions have a row,
@@ -47,7 +47,7 @@ pub struct Line<'a> {
 
 /// Adds the lags to the rows of a group, and a row for each further partition that its coordinator has measured. The lag of the
 /// others is the distance to the high watermark, as in Kafka.
-pub fn lines<'a>(groups: &mut Groups, mut rows: Vec<Row<'a>>, lags: &[Lag]) -> Result<Vec<Line<'a>>, Trouble> {
+pub fn lines<'a>(groups: &mut Groups, mut rows: Vec<Row<'a>>, lags: &[Lag]) -> Result<Vec<Line<'a>>, Error> {
     let partitions =
         lags.iter().flat_map(|lag| lag.partitions.iter().map(|each| ((lag.topic.clone(), each.partition), each)));
     let mut measured: BTreeMap<TopicPartition, _> = partitions.collect();

@@ -1,8 +1,9 @@
 //! The start offsets and the lag of share groups.
 
 use super::{Groups, TopicPartition, group_id, the_group};
-use crate::{Trouble, check_code, topic_name};
+use crate::{check_code, refused_with_reason, topic_name};
 use coreline_connection::Client;
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::share::offsets::{WITH_LAG, age_ms, backlog_of, offsets_of};
 use kafka_protocol::messages::alter_share_group_offsets_request::{
@@ -48,18 +49,18 @@ pub fn age_in_words(age_ms: i64) -> String {
 
 impl Groups {
     /// Returns true if there is a share group with this id that the client may describe.
-    pub fn is_share_group(&mut self, group: &str) -> Result<bool, Trouble> {
+    pub fn is_share_group(&mut self, group: &str) -> Result<bool, Error> {
         Ok(self.find(group)?.is_some_and(|found| found.kind == SHARE))
     }
 
     /// Returns the progress of a share group in all its partitions.
-    pub fn share_offsets(&mut self, group: &str) -> Result<BTreeMap<TopicPartition, Progress>, Trouble> {
+    pub fn share_offsets(&mut self, group: &str) -> Result<BTreeMap<TopicPartition, Progress>, Error> {
         self.share_progress(group, &offsets_of(group))
     }
 
     /// As [`Self::share_offsets`], with the ages of the oldest records. The lag follows the logs: it includes
     /// partitions from which the group has not fetched yet, and no deleted records. Kafka responds as to the other method.
-    pub fn share_backlog(&mut self, group: &str) -> Result<BTreeMap<TopicPartition, Progress>, Trouble> {
+    pub fn share_backlog(&mut self, group: &str) -> Result<BTreeMap<TopicPartition, Progress>, Error> {
         self.share_progress(group, &backlog_of(group))
     }
 
@@ -67,7 +68,7 @@ impl Groups {
         &mut self,
         group: &str,
         request: &DescribeShareGroupOffsetsRequest,
-    ) -> Result<BTreeMap<TopicPartition, Progress>, Trouble> {
+    ) -> Result<BTreeMap<TopicPartition, Progress>, Error> {
         let call = |client: &mut Client| client.call_requiring(request, WITH_LAG);
         let code =
             |response: &DescribeShareGroupOffsetsResponse| response.groups.first().map_or(0, |group| group.error_code);
@@ -76,7 +77,7 @@ impl Groups {
         let error = ErrorCode::from(described.error_code);
         if error != ErrorCode::None {
             let message = described.error_message.as_deref().unwrap_or(error.text());
-            return Err(Trouble::with_reason(error.code(), Some(message)));
+            return Err(refused_with_reason(error.code(), Some(message)));
         }
         let mut found = BTreeMap::new();
         for topic in described.topics {
@@ -97,7 +98,7 @@ impl Groups {
     }
 
     /// Sets start offsets of a share group without members, and creates the group if it does not exist.
-    pub fn alter_share_offsets(&mut self, group: &str, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), Trouble> {
+    pub fn alter_share_offsets(&mut self, group: &str, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), Error> {
         let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
         for ((topic, index), offset) in offsets {
             let partition = AlterShareGroupOffsetsRequestPartition::default().with_partition_index(*index);
@@ -112,7 +113,7 @@ impl Groups {
         check_code(response.error_code, response.error_message.as_ref())?;
         for topic in &response.responses {
             for each in &topic.partitions {
-                let named = |why: Trouble| why.about(format_args!("{}-{}", topic.topic_name.0, each.partition_index));
+                let named = |why: Error| why.about(format_args!("{}-{}", topic.topic_name.0, each.partition_index));
                 check_code(each.error_code, each.error_message.as_ref()).map_err(named)?;
             }
         }
@@ -124,7 +125,7 @@ impl Groups {
         &mut self,
         group: &str,
         topics: &[String],
-    ) -> Result<BTreeMap<String, Result<(), Trouble>>, Trouble> {
+    ) -> Result<BTreeMap<String, Result<(), Error>>, Error> {
         let topic = |name: &String| DeleteShareGroupOffsetsRequestTopic::default().with_topic_name(topic_name(name));
         let request = DeleteShareGroupOffsetsRequest::default().with_group_id(group_id(group));
         let request = request.with_topics(topics.iter().map(topic).collect());

@@ -5,8 +5,9 @@ use crate::fetched_records::Fetched;
 use crate::in_words::printable;
 use crate::leaders::{Leaders, Topics, trouble};
 use crate::offset_reset::{Target, plan};
-use crate::{Outage, Trouble, error_message};
+use crate::{Outage, error_message};
 use coreline_connection::{FetchedBatches, Member, Membership, OffsetSpec};
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId, mix};
 use coreline_formats::protocol::share::FETCH_VERSION;
@@ -57,7 +58,7 @@ impl ShareReader {
         mut leaders: Leaders,
         (group, topic): (&str, &str),
         start: OffsetSpec,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         let partitions = leaders.partitions(&Topics::Named(vec![topic.to_owned()]))?;
         let is_idle = groups.find(group)?.is_none_or(|found| found.state == "Empty");
         if is_idle
@@ -77,7 +78,7 @@ impl ShareReader {
             if let Err(why) = groups.alter_share_offsets(group, &offsets)
                 && groups.share_offsets(group)?.keys().all(|(name, _)| name != topic)
             {
-                return Err(format!("{}: {why}", printable(group)));
+                return Err(why.about(printable(group)));
             }
         }
         Ok(Self::joining(groups, leaders, (group, topic)))
@@ -102,21 +103,21 @@ impl ShareReader {
     }
 
     /// Sends the acknowledgements, and acquires at most `records` records. Waits up to `wait` for the first.
-    pub fn poll(&mut self, wait: Duration, records: u64) -> Result<Vec<Fetched>, String> {
+    pub fn poll(&mut self, wait: Duration, records: u64) -> Result<Vec<Fetched>, Error> {
         let mut parts = Vec::new();
         match self.try_poll(wait, records.min(RECORDS_MAX) as i32, &mut parts) {
             Ok(()) => self.outage.end(),
-            Err(Trouble::Passing(why)) => {
-                self.outage.note(&why);
+            Err(error) if error.is_transient() => {
+                self.outage.note(error.message());
                 self.is_stale = true;
                 std::thread::sleep(PAUSE);
             }
-            Err(Trouble::Refused(_, why) | Trouble::Lasting(why)) => return Err(why),
+            Err(error) => return Err(error),
         }
         Ok(parts)
     }
 
-    fn try_poll(&mut self, wait: Duration, mut records: i32, parts: &mut Vec<Fetched>) -> Result<(), Trouble> {
+    fn try_poll(&mut self, wait: Duration, mut records: i32, parts: &mut Vec<Fetched>) -> Result<(), Error> {
         if Instant::now() >= self.next_heartbeat {
             self.heartbeat()?;
         }
@@ -130,7 +131,7 @@ impl ShareReader {
         for id in &self.assigned {
             match self.leaders.of(&self.topic, id.index.0) {
                 Ok(node) => drop(wanted.entry(node).or_default().insert(*id)),
-                Err(trouble) => result = Err(trouble),
+                Err(error) => result = Err(error),
             }
         }
         let mut wanted: Vec<_> = wanted.into_iter().collect();
@@ -152,15 +153,15 @@ impl ShareReader {
         result
     }
 
-    fn heartbeat(&mut self) -> Result<(), Trouble> {
+    fn heartbeat(&mut self) -> Result<(), Error> {
         let (request, group) = (self.member.share_heartbeat(&self.topic), self.member.group());
         let response = self.groups.call_coordinator(group, |client| client.call(&request), |a| a.error_code)?;
         let why =
             format!("{}: {}", printable(group), error_message(response.error_code, response.error_message.as_ref()));
         match self.member.advanced(response.error_code, response.member_epoch) {
             Ok(Membership::Member) => {}
-            Ok(Membership::Rejoin) => return Err(Trouble::Passing(why)),
-            Err(_) => return Err(Trouble::Lasting(why)),
+            Ok(Membership::Rejoin) => return Err(Error::transient(why)),
+            Err(_) => return Err(why.into()),
         }
         self.next_heartbeat =
             Instant::now() + Duration::from_millis(response.heartbeat_interval_ms.unsigned_abs().into());
@@ -182,7 +183,7 @@ impl ShareReader {
         partitions: Option<BTreeSet<PartitionId>>,
         limits: FetchLimits,
         parts: &mut Vec<Fetched>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), Error> {
         // After a failure there is no session, and the broker releases the records.
         let Session { epoch, partitions: before, held } = self.sessions.remove(&node).unwrap_or_default();
         let partitions = partitions.filter(|partitions| !partitions.is_empty());
@@ -213,7 +214,7 @@ impl ShareReader {
                     | ErrorCode::InvalidShareSessionEpoch
                     | ErrorCode::ShareSessionLimitReached
             );
-            return Err(if is_lost { Trouble::Passing(why) } else { Trouble::Lasting(why) });
+            return Err(if is_lost { Error::transient(why) } else { why.into() });
         }
         let (mut held, mut result) = (BTreeMap::new(), Ok(()));
         for topic in response.responses {
@@ -234,7 +235,7 @@ impl ShareReader {
         data: PartitionData,
         held: &mut BTreeMap<i64, AcknowledgeType>,
         parts: &mut Vec<Fetched>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), Error> {
         let (topic, partition) = (self.topic.clone(), data.partition_index);
         if data.acknowledge_error_code != 0 {
             let why = error_message(data.acknowledge_error_code, data.acknowledge_error_message.as_ref());
@@ -287,7 +288,7 @@ impl ShareReader {
     }
 
     /// Sends the last acknowledgements, and leaves the group.
-    pub fn close(&mut self) -> Result<(), String> {
+    pub fn close(&mut self) -> Result<(), Error> {
         let mut result = Ok(());
         for node in self.sessions.keys().copied().collect::<Vec<_>>() {
             result = result.and(self.fetch(node, None, FetchLimits::default(), &mut Vec::new()));
@@ -297,6 +298,6 @@ impl ShareReader {
             // If this fails, the member is removed after its session timeout.
             let _ = self.heartbeat();
         }
-        Ok(result?)
+        result
     }
 }

@@ -5,6 +5,7 @@ use crate::settings::Kind;
 use crate::topic_changes::Mode;
 use crate::{Admin, error_message};
 use coreline_connection::{Client, ConnectOptions, host_port};
+use coreline_formats::{Error, failure};
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,10 +13,10 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) type Change = (&'static str, Option<String>);
 
 /// Changes settings of a topic or a broker.
-pub(super) fn change_settings(client: &mut Client, kind: Kind, name: &str, changes: &[Change]) -> Result<(), String> {
+pub(super) fn change_settings(client: &mut Client, kind: Kind, name: &str, changes: &[Change]) -> Result<(), Error> {
     let changes = changes.iter().map(|(key, value)| (*key, value.as_deref()));
     match Admin::new(client).change_settings(kind, name, changes, Mode::Apply)? {
-        Some(refused) => Err(format!("{name}: {}", error_message(refused.error_code, refused.error_message.as_ref()))),
+        Some(refused) => Err(failure!("{name}: {}", error_message(refused.error_code, refused.error_message.as_ref()))),
         None => Ok(()),
     }
 }
@@ -33,7 +34,7 @@ pub struct Brokers {
 
 impl Brokers {
     /// Asks a broker for the others.
-    pub fn ask(client: &mut Client, options: ConnectOptions, warn: fn(String)) -> Result<Self, String> {
+    pub fn ask(client: &mut Client, options: ConnectOptions, warn: fn(String)) -> Result<Self, Error> {
         let brokers = Admin::new(client).describe_cluster(Listing::ServingBrokers)?.brokers.into_iter();
         let serving = brokers.map(|broker| (broker.broker_id.0, broker)).collect();
         Ok(Self { options, serving, is_controller: false, warn })
@@ -55,7 +56,7 @@ impl Brokers {
     }
 
     /// Connects to a broker. Returns `None` if it does not serve.
-    pub(super) fn connect(&self, id: i32) -> Result<Option<Client>, String> {
+    pub(super) fn connect(&self, id: i32) -> Result<Option<Client>, Error> {
         let Some(broker) = self.serving.get(&id) else { return Ok(None) };
         Ok(Some(Client::connect(&host_port(&broker.host, broker.port), &self.options)?))
     }
@@ -66,7 +67,7 @@ impl Brokers {
         client: &mut Client,
         ids: &BTreeSet<i32>,
         changes: &[Change],
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         for id in ids {
             let name = id.to_string();
             if self.is_controller {

@@ -6,6 +6,7 @@ use crate::in_words::not_found;
 use crate::log_dirs::Destination;
 use crate::{Admin, error_name, grouped};
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::{Error, failure};
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -24,7 +25,7 @@ pub struct Place {
 }
 
 /// Returns the places of replicas. Those of brokers that are not there are empty.
-pub fn places(brokers: &Brokers, replicas: &Replicas) -> Result<BTreeMap<Replica, Place>, String> {
+pub fn places(brokers: &Brokers, replicas: &Replicas) -> Result<BTreeMap<Replica, Place>, Error> {
     let mut by_broker: BTreeMap<i32, BTreeMap<&str, Vec<i32>>> = BTreeMap::new();
     let mut found: BTreeMap<Replica, Place> = BTreeMap::new();
     for (partition, ids) in replicas {
@@ -42,12 +43,12 @@ pub fn places(brokers: &Brokers, replicas: &Replicas) -> Result<BTreeMap<Replica
 }
 
 /// Checks that the brokers have the directories that a plan names.
-pub fn check_exist(brokers: &Brokers, wanted: &BTreeMap<Replica, String>) -> Result<(), String> {
+pub fn check_exist(brokers: &Brokers, wanted: &BTreeMap<Replica, String>) -> Result<(), Error> {
     for (id, directory) in BTreeSet::from_iter(wanted.iter().map(|((_, id), directory)| (*id, directory))) {
         let Some(mut broker) = brokers.connect(id)? else { continue };
         let known = Admin::new(&mut broker).describe_log_dirs(Some(Vec::new()))?.results;
         if known.iter().all(|known| Path::new(known.log_dir.as_str()) != Path::new(directory)) {
-            return Err(format!("{} on broker {id}", not_found("log directory", directory)));
+            return Err(failure!("{} on broker {id}", not_found("log directory", directory)));
         }
     }
     Ok(())
@@ -85,7 +86,7 @@ pub fn begin_moves(
     mut wanted: BTreeMap<Replica, String>,
     patience: Duration,
     tell: fn(&Replica, &str),
-) -> Result<Vec<Replica>, String> {
+) -> Result<Vec<Replica>, Error> {
     let deadline = Instant::now() + patience;
     loop {
         for replica in accepted(brokers, &wanted)? {
@@ -100,7 +101,7 @@ pub fn begin_moves(
 }
 
 /// Asks the brokers to move replicas. Returns those that they have.
-fn accepted(brokers: &Brokers, wanted: &BTreeMap<Replica, String>) -> Result<Vec<Replica>, String> {
+fn accepted(brokers: &Brokers, wanted: &BTreeMap<Replica, String>) -> Result<Vec<Replica>, Error> {
     let mut by_broker: BTreeMap<i32, Vec<_>> = BTreeMap::new();
     for (((topic, index), broker), directory) in wanted {
         by_broker.entry(*broker).or_default().push((directory.as_str(), (topic.as_str(), *index)));
@@ -118,7 +119,7 @@ fn accepted(brokers: &Brokers, wanted: &BTreeMap<Replica, String>) -> Result<Vec
                     Some(ErrorCode::ReplicaNotAvailable) => {}
                     _ => {
                         let (at, why) = (in_words(&replica.0), error_name(partition.error_code));
-                        return Err(format!("Failed to alter dir for {at}-{id}: {why}"));
+                        return Err(failure!("Failed to alter dir for {at}-{id}: {why}"));
                     }
                 }
             }

@@ -3,6 +3,7 @@
 use crate::groups::TopicPartition;
 use crate::repeated;
 use coreline_cluster::controller::replica_placement::{Candidate, place_replicas};
+use coreline_formats::{Error, failure};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -26,10 +27,10 @@ pub struct Plan {
 
 impl Plan {
     /// Reads a plan.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, Error> {
         let mut plan = Self::default();
         for entry in entries(text, "partitions")? {
-            let wrong = || format!("{entry}: expected \"topic\", \"partition\" and \"replicas\"");
+            let wrong = || failure!("{entry}: expected \"topic\", \"partition\" and \"replicas\"");
             let topic = entry.get("topic").and_then(Value::as_str).ok_or_else(wrong)?;
             let index = entry.get("partition").and_then(number).ok_or_else(wrong)?;
             let replicas: Vec<i32> = entry.get("replicas").and_then(|ids| list(ids, number)).ok_or_else(wrong)?;
@@ -37,9 +38,9 @@ impl Plan {
             if let Some(directories) = entry.get("log_dirs") {
                 let text = |directory: &Value| directory.as_str().map(str::to_owned);
                 let directories: Vec<String> = list(directories, text)
-                    .ok_or_else(|| format!("{entry}: expected a list of strings as log_dirs"))?;
+                    .ok_or_else(|| failure!("{entry}: expected a list of strings as log_dirs"))?;
                 if directories.len() != replicas.len() {
-                    return Err(format!(
+                    return Err(failure!(
                         "Size of replicas list {replicas:?} is different from size of log dirs list [{}] for partition \
                          {topic}-{index}",
                         directories.join(", ")
@@ -59,16 +60,16 @@ impl Plan {
     }
 
     /// Checks that the plan can be carried out. The messages are those of Kafka's tool.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), Error> {
         if self.partitions.is_empty() {
-            return Err("Partition reassignment list cannot be empty".to_owned());
+            return Err("Partition reassignment list cannot be empty".into());
         }
         if self.partitions.iter().any(|(_, replicas)| replicas.is_empty()) {
-            return Err("Partition replica list cannot be empty".to_owned());
+            return Err("Partition replica list cannot be empty".into());
         }
         let twice = repeated(self.partitions.iter().map(|(partition, _)| in_words(partition)));
         if !twice.is_empty() {
-            return Err(format!("Partition reassignment contains duplicate topic partitions: {}", twice.join(",")));
+            return Err(failure!("Partition reassignment contains duplicate topic partitions: {}", twice.join(",")));
         }
         let repeats = |(partition, replicas): &(TopicPartition, Vec<i32>)| {
             let twice = repeated(replicas.iter().map(i32::to_string));
@@ -79,35 +80,35 @@ impl Plan {
         if twice.is_empty() {
             return Ok(());
         }
-        Err(format!("Partition replica lists may not contain duplicate entries: {}", twice.join(". ")))
+        Err(failure!("Partition replica lists may not contain duplicate entries: {}", twice.join(". ")))
     }
 }
 
 /// Reads the topics of `--topics-to-move-json-file`.
-pub fn parse_topics(text: &str) -> Result<Vec<String>, String> {
+pub fn parse_topics(text: &str) -> Result<Vec<String>, Error> {
     let topic = |entry: Value| match entry.get("topic").and_then(Value::as_str) {
         Some(topic) => Ok(topic.to_owned()),
-        None => Err(format!("{entry}: expected \"topic\"")),
+        None => Err(failure!("{entry}: expected \"topic\"")),
     };
-    let topics = entries(text, "topics")?.into_iter().map(topic).collect::<Result<Vec<String>, String>>()?;
+    let topics = entries(text, "topics")?.into_iter().map(topic).collect::<Result<Vec<String>, Error>>()?;
     let twice = repeated(topics.iter().cloned());
     if twice.is_empty() {
         return Ok(topics);
     }
-    Err(format!("List of topics to reassign contains duplicate entries: [{}]", twice.join(", ")))
+    Err(failure!("List of topics to reassign contains duplicate entries: [{}]", twice.join(", ")))
 }
 
 /// Returns the list `name` of a file.
-fn entries(text: &str, name: &str) -> Result<Vec<Value>, String> {
+fn entries(text: &str, name: &str) -> Result<Vec<Value>, Error> {
     let root: Value =
-        serde_json::from_str(text).map_err(|why| format!("The input string is not a valid JSON: {why}"))?;
+        serde_json::from_str(text).map_err(|why| failure!("The input string is not a valid JSON: {why}"))?;
     if let Some(version) = root.get("version").filter(|version| version.as_i64() != Some(1)) {
-        return Err(format!("Not supported version field value {version}"));
+        return Err(failure!("Not supported version field value {version}"));
     }
     match root.get(name) {
         None if root.is_object() => Ok(Vec::new()),
         Some(Value::Array(entries)) => Ok(entries.clone()),
-        _ => Err(format!("expected an object with the list \"{name}\"")),
+        _ => Err(failure!("expected an object with the list \"{name}\"")),
     }
 }
 
@@ -143,7 +144,7 @@ pub fn to_json(replicas: &Replicas, directories: &BTreeMap<Replica, String>) -> 
 
 /// Places the partitions of topics anew, on these brokers only. As in Kafka, a topic keeps the number of replicas of
 /// its first partition.
-pub fn propose(current: &Replicas, brokers: &[Candidate<'_>]) -> Result<Replicas, String> {
+pub fn propose(current: &Replicas, brokers: &[Candidate<'_>]) -> Result<Replicas, Error> {
     let mut topics: BTreeMap<&str, Vec<&Vec<i32>>> = BTreeMap::new();
     current.iter().for_each(|((topic, _), replicas)| topics.entry(topic).or_default().push(replicas));
     let mut proposed = Replicas::new();
@@ -197,7 +198,7 @@ mod tests {
         ];
         for (text, problem) in table {
             let refused = Plan::parse(&text).and_then(|plan| plan.check()).expect_err(&text);
-            assert!(refused.contains(problem), "{text}: {refused}");
+            assert!(refused.message().contains(problem), "{text}: {refused}");
         }
     }
 
@@ -209,7 +210,7 @@ mod tests {
         };
         assert_eq!(parse(&["a", "b"]), Ok(vec!["a".to_owned(), "b".to_owned()]));
         let refused = parse(&["a", "b", "a"]);
-        assert_eq!(refused, Err("List of topics to reassign contains duplicate entries: [a]".to_owned()));
+        assert_eq!(refused, Err("List of topics to reassign contains duplicate entries: [a]".into()));
         assert!(parse_topics(r#"{"topics": ["a"]}"#).is_err() && parse_topics("[]").is_err());
     }
 

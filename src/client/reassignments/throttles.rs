@@ -7,6 +7,7 @@ use super::plan::Replicas;
 use crate::groups::TopicPartition;
 use crate::settings::Kind;
 use coreline_connection::Client;
+use coreline_formats::Error;
 use std::collections::{BTreeMap, BTreeSet};
 
 const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
@@ -61,7 +62,7 @@ pub fn throttle_copies(
     brokers: &Brokers,
     (going_on, wanted, now): (&Reassignments, &Replicas, &Replicas),
     rate: i64,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let copies = copies(going_on, wanted, now);
     let mut targets = by_topic(&copies, |copies| &copies.targets);
     for (topic, sources) in by_topic(&copies, |copies| &copies.sources) {
@@ -81,7 +82,7 @@ pub fn throttle_directories(
     brokers: &Brokers,
     ids: &BTreeSet<i32>,
     rate: i64,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     brokers.change_settings(client, ids, &[(DIRECTORY_RATE, Some(rate.to_string()))])
 }
 
@@ -100,7 +101,7 @@ pub fn clear(
     replicas: &Replicas,
     rates: &[&'static str],
     tell: fn(Clearing<'_>),
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let ids: BTreeSet<i32> = brokers.ids().chain(replicas.values().flatten().copied()).collect();
     tell(Clearing::Brokers(&ids));
     brokers.change_settings(client, &ids, &Vec::from_iter(rates.iter().map(|key| (*key, None))))?;

@@ -8,26 +8,27 @@ pub use views::{Column, Label, Order, Row, Unit, View};
 
 use super::core_advice::CoreAdvice;
 use super::each_node::{NodeClient, on_each};
-use super::error_reason;
+use super::refused_with_reason;
+use coreline_formats::Error;
 use coreline_formats::protocol::describe_traffic::{DescribeTrafficRequest, DescribeTrafficResponse};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// What the brokers report at one time, or why they do not, by id.
 #[derive(Clone, Debug, Default)]
-pub struct Sample(BTreeMap<i32, Result<DescribeTrafficResponse, String>>);
+pub struct Sample(BTreeMap<i32, Result<DescribeTrafficResponse, Error>>);
 
 impl Sample {
     /// Asks the brokers. Fenced ones are not waited for.
     pub fn take(brokers: &mut [NodeClient], with_topics: bool) -> Self {
         let responses = on_each(brokers, |broker| {
             if broker.is_fenced {
-                return Err("it is fenced; see coreline status".to_owned());
+                return Err("it is fenced; see coreline status".into());
             }
             let response = broker.call(&DescribeTrafficRequest { with_topics })?;
             match response.error_code {
                 0 => Ok(response),
-                code => Err(error_reason(code, Some("the Describe permission on the cluster is required"))),
+                code => Err(refused_with_reason(code, Some("the Describe permission on the cluster is required"))),
             }
         });
         Self(brokers.iter().map(|broker| broker.id).zip(responses).collect())
@@ -69,7 +70,7 @@ impl Traffic {
 
     /// Returns the brokers whose load is missing, each with the reason.
     pub fn problems(&self) -> impl Iterator<Item = (i32, &str)> {
-        self.after.0.iter().filter_map(|(id, response)| Some((*id, response.as_ref().err()?.as_str())))
+        self.after.0.iter().filter_map(|(id, response)| Some((*id, response.as_ref().err()?.message())))
     }
 
     /// Returns the recommendations for `coreline.max.cores`.

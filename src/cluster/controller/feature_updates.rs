@@ -9,6 +9,7 @@ use super::image::ClusterImage;
 use super::records::MetadataRecord;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
+use coreline_formats::{Error, failure};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -74,9 +75,9 @@ pub(super) fn update_features(
     Ok(records)
 }
 
-fn check(image: &ClusterImage, update: &FeatureUpdate, current: i16, controller: BrokerId) -> Result<(), String> {
+fn check(image: &ClusterImage, update: &FeatureUpdate, current: i16, controller: BrokerId) -> Result<(), Error> {
     let FeatureUpdate { name, level, upgrade } = update;
-    let refuse = |reason: &str| Err(format!("Invalid update version {level} for feature {name}. {reason}"));
+    let refuse = |reason: &str| Err(failure!("Invalid update version {level} for feature {name}. {reason}"));
     if *upgrade == UpgradeType::Unknown {
         return refuse("The controller does not support the given upgrade type.");
     }
@@ -180,7 +181,7 @@ fn obstacle(image: &ClusterImage, (feature, level): (&str, i16), asking: Option<
 }
 
 /// Refuses a lower `metadata.version` if Kafka's records changed in between, as Kafka does.
-fn check_metadata_downgrade(current: i16, level: i16, upgrade: UpgradeType) -> Result<(), String> {
+fn check_metadata_downgrade(current: i16, level: i16, upgrade: UpgradeType) -> Result<(), Error> {
     let lost = METADATA_VERSIONS.iter().any(|v| v.changes_records && (level + 1..=current).contains(&v.level));
     if !lost {
         return Ok(());
@@ -189,7 +190,7 @@ fn check_metadata_downgrade(current: i16, level: i16, upgrade: UpgradeType) -> R
         UpgradeType::UnsafeDowngrade => "Unsafe metadata downgrade is not supported in this version.",
         _ => "Refusing to perform the requested downgrade because it might delete metadata information.",
     };
-    Err(format!("Unsupported metadata.version downgrade from {current} to {level}. {reason}"))
+    Err(failure!("Unsupported metadata.version downgrade from {current} to {level}. {reason}"))
 }
 
 #[cfg(test)]

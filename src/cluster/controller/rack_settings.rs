@@ -4,6 +4,7 @@ use super::image::{ClusterImage, PartitionImage};
 use coreline_config::racks::{KEEP_RACKS, MIN_RACKS, MIN_RACKS_CAP};
 use coreline_config::{BrokerConfig, keys};
 use coreline_formats::ids::BrokerId;
+use coreline_formats::{Error, failure};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The settings about racks: those of a topic, or a node's own, which hold where the metadata have none.
@@ -68,7 +69,7 @@ impl RackSettings {
     ///
     /// # Errors
     /// They are in fewer. The message names the brokers and their racks.
-    pub(crate) fn check_placement(self, image: &ClusterImage, replicas: &[BrokerId]) -> Result<(), String> {
+    pub(crate) fn check_placement(self, image: &ClusterImage, replicas: &[BrokerId]) -> Result<(), Error> {
         self.check_placement_by(replicas, |id| rack_of(image, id))
     }
 
@@ -81,7 +82,7 @@ impl RackSettings {
         image: &ClusterImage,
         partition: &PartitionImage,
         target: &[BrokerId],
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let rack_of = |id| rack_of(image, id);
         let is_no_worse = || count_racks(target.iter().copied(), rack_of) >= count_racks(partition.target(), rack_of);
         self.check_placement(image, target).or_else(|why| if is_no_worse() { Ok(()) } else { Err(why) })
@@ -95,7 +96,7 @@ impl RackSettings {
         self,
         replicas: &[BrokerId],
         rack_of: impl Fn(BrokerId) -> Option<&'a str>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let rack_of = |id| rack_of(id).filter(|rack| !rack.is_empty());
         let racks = || count_racks(replicas.iter().copied(), rack_of);
         if self.min <= 1 || racks() >= self.min {
@@ -106,7 +107,7 @@ impl RackSettings {
             None => format!("broker {id} without broker.rack"),
         };
         let replicas: Vec<String> = replicas.iter().map(describe).collect();
-        Err(format!(
+        Err(failure!(
             "{MIN_RACKS} is {}, but the replicas are in {} rack(s): {}",
             self.min,
             racks(),

@@ -18,6 +18,7 @@ use super::image::{ClusterImage, PartitionImage};
 use super::leader_racks::LeaderRacks;
 use super::rack_spread::RackSpread;
 use coreline_formats::ids::{BrokerId, mix};
+use coreline_formats::{Error, failure};
 use std::collections::BTreeMap;
 
 /// A broker that may get replicas.
@@ -52,7 +53,7 @@ pub fn place_replicas(
     existing: &[PartitionImage],
     count: usize,
     factor: usize,
-) -> Result<Vec<Vec<BrokerId>>, String> {
+) -> Result<Vec<Vec<BrokerId>>, Error> {
     place_preferring(brokers, (topic, LeaderRacks::default()), existing, count, factor)
 }
 
@@ -66,11 +67,11 @@ pub(crate) fn place_preferring(
     existing: &[PartitionImage],
     count: usize,
     factor: usize,
-) -> Result<Vec<Vec<BrokerId>>, String> {
+) -> Result<Vec<Vec<BrokerId>>, Error> {
     let spread = RackSpread::of(brokers.iter().map(|broker| broker.rack));
     let (active, fenced) = (ring(brokers, spread, false), ring(brokers, spread, true));
     if active.is_empty() {
-        return Err("All brokers are currently fenced.".to_owned());
+        return Err("All brokers are currently fenced.".into());
     }
     check_factor(factor, brokers.len())?;
     // A leader without a rack would cost the partition one, unless it has more replicas than there are racks.
@@ -92,11 +93,11 @@ pub(crate) fn place_preferring(
 ///
 /// # Errors
 /// There are fewer, in Kafka's words.
-pub fn check_factor(factor: usize, brokers: usize) -> Result<(), String> {
+pub fn check_factor(factor: usize, brokers: usize) -> Result<(), Error> {
     if factor <= brokers {
         return Ok(());
     }
-    Err(format!(
+    Err(failure!(
         "The target replication factor of {factor} cannot be reached because only {brokers} broker(s) are registered."
     ))
 }
@@ -227,7 +228,7 @@ mod tests {
     #[test]
     fn too_few_brokers_are_an_error() {
         let refused = |image: &ClusterImage, factor| {
-            place_replicas(&candidates(image), "t", &[], 1, factor).expect_err("refused")
+            place_replicas(&candidates(image), "t", &[], 1, factor).expect_err("refused").into_message()
         };
         for image in [cluster(&[]), cluster(&[(None, true), (None, true)])] {
             assert_eq!(refused(&image, 1), "All brokers are currently fenced.");

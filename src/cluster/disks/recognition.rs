@@ -12,6 +12,7 @@
 //! [needs a drain](KnownDisk::needs_drain), and may have replicas that the node has made again on other disks.
 
 use super::placement_file::KnownDisk;
+use coreline_formats::Error;
 use uuid::Uuid;
 
 /// What is in a configured directory.
@@ -45,7 +46,7 @@ pub enum Presence {
 ///
 /// # Errors
 /// Two directories have the same id, or one cannot be used that the node has never known.
-pub fn recognize(configured: &[(String, Found)], known: &[KnownDisk]) -> Result<Vec<(KnownDisk, Presence)>, String> {
+pub fn recognize(configured: &[(String, Found)], known: &[KnownDisk]) -> Result<Vec<(KnownDisk, Presence)>, Error> {
     let path_of = |wanted: Uuid| {
         let has_it = |(_, found): &&(String, Found)| matches!(found, Found::Formatted { id, .. } if *id == wanted);
         configured.iter().find(has_it).map(|(path, _)| path)
@@ -55,7 +56,7 @@ pub fn recognize(configured: &[(String, Found)], known: &[KnownDisk]) -> Result<
         all.push(match found {
             Found::Formatted { id, has_served } => {
                 if let Some(first) = path_of(*id).filter(|first| *first != path) {
-                    return Err(same_directory(first, path));
+                    return Err(same_directory(first, path).into());
                 }
                 // The node forgets an absent disk once its replicas are elsewhere.
                 let is_forgotten = *has_served && !known.is_empty();
@@ -107,7 +108,7 @@ mod tests {
     use super::*;
 
     /// Each directory is a path and an id: 0 for none, and from 10 on for one that has served.
-    fn after(configured: &[(&str, u128)]) -> Result<Vec<(u128, Presence, bool)>, String> {
+    fn after(configured: &[(&str, u128)]) -> Result<Vec<(u128, Presence, bool)>, Error> {
         let known = |id, path: &str| KnownDisk {
             id: Uuid::from_u128(id),
             path: path.to_owned(),
@@ -148,8 +149,10 @@ mod tests {
 
     #[test]
     fn unknown_and_repeated_directories_are_refused() {
-        assert!(after(&[("/a", 10), ("/c", 0)]).unwrap_err().contains("add-disk --config FILE /c"));
-        assert!(after(&[("/a", 11), ("/b", 0)]).unwrap_err().contains("/b cannot be used"));
-        assert!(after(&[("/a", 10), ("/b", 10)]).unwrap_err().contains("/a and /b have the same directory.id"));
+        assert!(after(&[("/a", 10), ("/c", 0)]).unwrap_err().message().contains("add-disk --config FILE /c"));
+        assert!(after(&[("/a", 11), ("/b", 0)]).unwrap_err().message().contains("/b cannot be used"));
+        assert!(
+            after(&[("/a", 10), ("/b", 10)]).unwrap_err().message().contains("/a and /b have the same directory.id")
+        );
     }
 }

@@ -3,6 +3,7 @@
 use super::{BrokerDefaults, join, lacking};
 use crate::backup::INTERVAL;
 use crate::{BrokerConfig, DynamicValues, KeyScope};
+use coreline_formats::{Error, failure};
 use std::collections::BTreeMap;
 
 /// What a new broker that may start gets.
@@ -22,9 +23,9 @@ pub fn admit(
     config: &BrokerConfig,
     dynamic: DynamicValues<'_>,
     others: &BTreeMap<i32, BrokerDefaults>,
-) -> Result<Admitted, String> {
+) -> Result<Admitted, Error> {
     let taken = BrokerDefaults::of(config, dynamic).and_then(|own| join(own, others)).map_err(|why| {
-        format!(
+        failure!(
             "this new broker would delete more records, or store them less safely, than the others: {why}. Remove the \
              setting to take over the value of the cluster, or change it on the other brokers first"
         )
@@ -37,7 +38,7 @@ pub fn admit(
         lacking.join(", ")
     );
     if lacking.iter().filter_map(|setting| KeyScope::of(key_of(setting))).any(KeyScope::must_agree) {
-        return Err(message);
+        return Err(message.into());
     }
     Ok(Admitted { taken, warning: (!lacking.is_empty()).then_some(message) })
 }
@@ -59,13 +60,13 @@ pub fn readmit(
     config: &BrokerConfig,
     dynamic: DynamicValues<'_>,
     others: &BTreeMap<i32, BrokerDefaults>,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     if !may_stop_backups(config, dynamic) {
         return Ok(());
     }
     let lacking = lacking(&BrokerDefaults::of(config, dynamic)?, others);
     lacking.iter().find(|setting| key_of(setting) == INTERVAL).map_or(Ok(()), |setting| {
-        Err(format!(
+        Err(failure!(
             "the other brokers take backups, but this one lacks {setting}, so it would stop them. Add that setting to its \
              file. To switch backups off, write {INTERVAL}=0"
         ))
@@ -82,7 +83,7 @@ mod tests {
         let (store, none) = ((URL, "file:///bucket"), DynamicValues::default());
         let other = BrokerDefaults::of(&BrokerConfig::of(&[store, (INTERVAL, "60000")]), none).expect("valid");
         let others = BTreeMap::from([(2, other)]);
-        assert!(readmit(&BrokerConfig::of(&[store]), none, &others).is_err_and(|why| why.contains(INTERVAL)));
+        assert!(readmit(&BrokerConfig::of(&[store]), none, &others).is_err_and(|why| why.message().contains(INTERVAL)));
         assert_eq!(readmit(&BrokerConfig::of(&[store, (INTERVAL, "0")]), none, &others), Ok(()));
         assert_eq!(readmit(&BrokerConfig::of(&[store]), none, &BTreeMap::new()), Ok(()));
     }

@@ -6,6 +6,7 @@ use super::setting::Setting;
 use crate::read_properties;
 use coreline_formats::log::checked_lines::{TO_ACCEPT_EDIT, comment_for, comment_matches};
 use coreline_formats::text::Unchecked;
+use coreline_formats::{Error, failure};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -35,7 +36,7 @@ fn values(inherited: &BTreeMap<String, String>) -> String {
 ///
 /// # Errors
 /// It has a key that brokers do not take over, an invalid value, or other values than it was written with.
-pub fn decode(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
+pub fn decode(file: &[u8]) -> Result<BTreeMap<String, String>, Error> {
     // An editor may have saved it as UTF-16, which would hide the marks and the checksum.
     let text = Unchecked::decode(file).text;
     let file = text.as_bytes();
@@ -45,11 +46,11 @@ pub fn decode(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
     let mut inherited = BTreeMap::new();
     for line in read_properties(&unmarked).map_err(|error| error.to_string())? {
         let setting = Setting::of(&line.key).filter(|setting| setting.is_inherited());
-        setting.ok_or_else(|| format!("unexpected key {}", line.key))?.canonical(&line.key, &line.value)?;
+        setting.ok_or_else(|| failure!("unexpected key {}", line.key))?.canonical(&line.key, &line.value)?;
         inherited.insert(line.key, line.value);
     }
     if !comment_matches(file, &values(&inherited)) {
-        return Err(format!("its checksum does not match. {TO_ACCEPT_EDIT}"));
+        return Err(failure!("its checksum does not match. {TO_ACCEPT_EDIT}"));
     }
     Ok(inherited)
 }
@@ -58,17 +59,17 @@ pub fn decode(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
 ///
 /// # Errors
 /// The file is invalid, or has lost its values. Without them, the broker would delete records by its own retention.
-pub fn read(directory: &Path, file: Option<&[u8]>, copy: Option<&[u8]>) -> Result<BTreeMap<String, String>, String> {
+pub fn read(directory: &Path, file: Option<&[u8]>, copy: Option<&[u8]>) -> Result<BTreeMap<String, String>, Error> {
     let (path, path_of_copy) = (directory.join(FILE), directory.join(COPY));
     let (path, path_of_copy) = (path.display(), path_of_copy.display());
     match (file.map_or(Ok(BTreeMap::new()), decode), copy) {
-        (Ok(values), Some(_)) if values.is_empty() => Err(format!(
+        (Ok(values), Some(_)) if values.is_empty() => Err(failure!(
             "{path} is missing or empty, but this broker has taken over defaults of its cluster. To keep them, copy \
              {path_of_copy} to that file. To go without them, delete the copy"
         )),
         (Ok(values), _) => Ok(values),
-        (Err(why), Some(_)) => Err(format!("{path}: {why}. Otherwise, replace it with its copy {path_of_copy}")),
-        (Err(why), None) => Err(format!("{path}: {why}. Otherwise, correct it by the settings of the other brokers")),
+        (Err(why), Some(_)) => Err(failure!("{path}: {why}. Otherwise, replace it with its copy {path_of_copy}")),
+        (Err(why), None) => Err(failure!("{path}: {why}. Otherwise, correct it by the settings of the other brokers")),
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::key_definition::{Definition, KeyScope, Kind, Safer};
 use crate::value::{Value, items, parse_value};
 use crate::{BROKER_KEYS, TOPIC_KEYS, broker_key};
+use coreline_formats::{Error, failure};
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
@@ -57,9 +58,9 @@ impl Setting {
     }
 
     /// Returns the one text of all that mean the same, in the unit of the first key. `name` is one of the keys.
-    pub(super) fn canonical(&self, name: &str, text: &str) -> Result<String, String> {
+    pub(super) fn canonical(&self, name: &str, text: &str) -> Result<String, Error> {
         let (_, factor) =
-            self.keys.iter().find(|(key, _)| *key == name).ok_or_else(|| format!("unexpected key {name}"))?;
+            self.keys.iter().find(|(key, _)| *key == name).ok_or_else(|| failure!("unexpected key {name}"))?;
         let (key, text) = (broker_key(name).map_err(|error| error.to_string())?, text.trim());
         if self.is_private() {
             return Ok(if text.is_empty() { "" } else { SET }.to_owned());

@@ -2,6 +2,7 @@
 
 use super::batch::{BatchBuilder, Compression, HEADER_LEN};
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use crate::{Error, failure};
 use bytes::Bytes;
 
 /// What a record or a header takes in a batch besides its data, at most.
@@ -61,7 +62,7 @@ pub fn encode_batch(
     records: &[NewRecord],
     compression: Compression,
     sequence: Option<ProducerSequence>,
-) -> Result<Bytes, String> {
+) -> Result<Bytes, Error> {
     encode_with_attributes(records, compression, sequence, 0)
 }
 
@@ -74,10 +75,10 @@ pub fn encode_with_attributes(
     compression: Compression,
     sequence: Option<ProducerSequence>,
     attributes: i16,
-) -> Result<Bytes, String> {
+) -> Result<Bytes, Error> {
     let bytes: usize = records.iter().map(NewRecord::size).sum();
     if records.is_empty() || bytes > i32::MAX as usize - HEADER_LEN {
-        return Err(format!("the batch has {bytes} bytes"));
+        return Err(failure!("the batch has {bytes} bytes"));
     }
     let mut batch = BatchBuilder::with_capacity(bytes).attributes(attributes).compression(compression);
     if let Some(ProducerSequence { producer_id, producer_epoch, first }) = sequence {

@@ -10,6 +10,7 @@
 use super::batch::{Record, field, varint};
 use super::local_schema_logs::is_local_log;
 use crate::cow_map::CowMap;
+use crate::{Error, failure};
 use flume::{Receiver, Sender, bounded};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -176,7 +177,7 @@ pub enum SubjectMove {
 }
 
 /// A move, and where to send its result.
-pub type MovingTopics = (SubjectMove, Sender<Result<(), String>>);
+pub type MovingTopics = (SubjectMove, Sender<Result<(), Error>>);
 
 #[derive(Debug)]
 struct Shared {
@@ -258,8 +259,8 @@ impl KnownSchemas {
     ///
     /// # Errors
     /// The registry has failed to do that.
-    pub async fn move_subjects(&self, change: SubjectMove) -> Result<(), String> {
-        let ((done, when_done), busy) = (bounded(1), || "the schema registry does not respond".to_owned());
+    pub async fn move_subjects(&self, change: SubjectMove) -> Result<(), Error> {
+        let ((done, when_done), busy) = (bounded(1), || failure!("the schema registry does not respond"));
         self.0.moving.0.try_send((change, done)).map_err(|_| busy())?;
         // If the queue is full, the registry will look all the same.
         let _ = self.0.waiting.0.try_send(bounded(1).0);

@@ -5,6 +5,7 @@
 
 use super::schema::source_responses::RESPONSES;
 use super::{Api, ApiKey, schema};
+use crate::{Error, failure};
 use kafka_protocol::messages::ApiVersionsResponse;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -58,9 +59,9 @@ impl SourceVersions {
     ///
     /// # Errors
     /// It has an error code.
-    pub fn of(response: &ApiVersionsResponse) -> Result<Self, String> {
+    pub fn of(response: &ApiVersionsResponse) -> Result<Self, Error> {
         if response.error_code != 0 {
-            return Err(format!("the source refused ApiVersions with error {}", response.error_code));
+            return Err(failure!("the source refused ApiVersions with error {}", response.error_code));
         }
         let used = response.api_keys.iter().filter(|api| usable_versions(api.api_key).is_some());
         Ok(Self(used.map(|api| (api.api_key, api.min_version..=api.max_version)).collect()))
@@ -93,14 +94,14 @@ impl SourceVersions {
 ///
 /// # Errors
 /// It does not follow the schema of this version, or no such request is sent to other clusters.
-pub fn check_response(key: i16, version: i16, response: &[u8]) -> Result<(), String> {
+pub fn check_response(key: i16, version: i16, response: &[u8]) -> Result<(), Error> {
     if has_own_codec(key) {
         return Ok(());
     }
     let found = RESPONSES.iter().find(|(known, min, max, _)| *known as i16 == key && (*min..=*max).contains(&version));
-    let (key, .., fields) = found.ok_or_else(|| format!("unexpected response of API {key}, version {version}"))?;
+    let (key, .., fields) = found.ok_or_else(|| failure!("unexpected response of API {key}, version {version}"))?;
     let api = Api::of(*key);
     let header_bytes = 4 + usize::from(api.flexible_response_header(version));
     let body = response.get(header_bytes..).ok_or("the response has no header")?;
-    schema::check(fields, version, api.flexible(version), body).map_err(|error| error.to_string())
+    schema::check(fields, version, api.flexible(version), body).map_err(|error| failure!("{error}"))
 }

@@ -4,7 +4,6 @@ use super::Mirrors;
 use super::commands::submit;
 use super::create_change_delete::invalid;
 use super::source_client::{Listing, Source, all_acls};
-use super::source_error::SourceError;
 use super::topic_and_settings_sync::Leftovers;
 use crate::acl_lockout::{
     Guard, NOT_ENFORCED, PLACEHOLDER, acls_after, closing_acl, lockout_message, open_without_acl, spare_cluster,
@@ -21,6 +20,7 @@ use coreline_cluster::controller::{ClusterImage, CommandError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::codec::text;
+use coreline_formats::{Error, ErrorKind, failure};
 use coreline_security::acl_binding::{Operation, Permission};
 use coreline_security::acl_matching::Acls;
 use coreline_security::authorizer::Rights;
@@ -86,7 +86,7 @@ impl Mirrors {
         source: &Source,
         cluster: &Cluster,
         left: &mut Leftovers,
-    ) -> Result<(SourceSecurity, Differences), SourceError> {
+    ) -> Result<(SourceSecurity, Differences), Error> {
         if !link.extras.acls && !link.extras.quotas {
             return Ok(Default::default());
         }
@@ -96,7 +96,7 @@ impl Mirrors {
         let topics = selection.topics(cluster).map(|(name, _)| name).chain(cluster.topics.keys());
         let topics: Vec<&str> = topics.take(10).map(String::as_str).collect();
         let copies = async || match source.origins(&own_id, &topics).await {
-            Ok(found) => Ok(Copies::decode(&found.unwrap_or_default().details_json.0)?),
+            Ok(found) => Copies::decode(&found.unwrap_or_default().details_json.0),
             // A mirror that copies only quotas need not have the permission to ask.
             Err(_) if !link.extras.acls || !selects_any && !source.is_known_as_coreline() => Ok(Copies::default()),
             Err(why) => Err(why),
@@ -159,7 +159,7 @@ impl Mirrors {
         (name, link): (&str, &Link),
         (source, cluster): (&Source, &Cluster),
         left: &mut Leftovers,
-    ) -> Result<(), SourceError> {
+    ) -> Result<(), Error> {
         let (mut security, groups) = self.read_rights((name, link), source, cluster, left).await?;
         left.notes.extend(groups.note);
         let (image, guard) = (self.shard.image(), Guard::of(&self.shard.config));
@@ -182,13 +182,13 @@ impl Mirrors {
             exposure = Some(why);
         }
         // As an error, it holds up new topics and a promotion. Revocations still arrive.
-        let result = exposure.map_or(Ok(()), |why| Err(SourceError { why, is_forbidden: true }));
+        let result = exposure.map_or(Ok(()), |why| Err(Error::new(ErrorKind::Unsupported, why)));
         left.notes.extend(withheld(&image, &link.source_cluster_id, &security, Permission::Allow));
         if security_records(&image, name, &security).is_empty() {
             return result;
         }
         if let Some(why) = guard.and_then(|guard| guard.locked_out(&image, &acls_after(&image, name, &security))) {
-            left.failures.push(format!("the ACLs on the cluster resource are not copied, because {why}").into());
+            left.failures.push(failure!("the ACLs on the cluster resource are not copied, because {why}"));
             spare_cluster(&image, &mut security);
         }
         if !security_records(&image, name, &security).is_empty() {

@@ -19,6 +19,7 @@ use coreline_cluster::controller::{CommandError, Outcome};
 use coreline_cluster::settings::deletion_command;
 use coreline_config::deletion::{is_protected, protected_message};
 use coreline_config::tiering;
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::pattern::Pattern;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, flag};
@@ -50,8 +51,9 @@ impl Caller<'_> {
     }
 }
 
-pub(super) fn invalid(message: impl Into<String>) -> CommandError {
-    CommandError::new(ErrorCode::InvalidRequest, message)
+pub(super) fn invalid(why: impl Into<Error>) -> CommandError {
+    let why: Error = why.into();
+    CommandError::new(ErrorCode::InvalidRequest, why.into_message())
 }
 
 fn access_of(request: &AlterMirrorRequest) -> SourceAccess {
@@ -137,6 +139,7 @@ impl Mirrors {
     /// Refuses to continue topics that have stopped for lack of an authorizer, while that lasts and the source has ACLs.
     async fn check_resume(&self, name: &str, caller: Caller<'_>) -> Result<(), CommandError> {
         let image = self.shard.image();
+        // The metadata has only the text of the reason, also from earlier releases.
         let is_held = |state: &TopicState| matches!(state, TopicState::Stopped(why) if why.ends_with(NOT_ENFORCED));
         if !image.mirrors.topics_of(name).any(|(_, topic)| is_held(&topic.state)) {
             return Ok(());
@@ -255,7 +258,7 @@ format!("Not copied, because it has moved here: {}. After a rehearsal, use the -
             Ok(left) => {
                 warnings.into_iter().chain(Leftovers { undecided: Vec::new(), ..left }.into_messages()).collect()
             }
-            Err(why) => [warnings, vec![why]].concat(),
+            Err(why) => [warnings, vec![why.into_message()]].concat(),
         })
     }
 
@@ -291,7 +294,7 @@ format!("Not copied, because it has moved here: {}. After a rehearsal, use the -
                 |topic: &String| after.mirrors.applications_from(source).any(|(_, moved)| moved.topics.contains(topic));
             let topics = image.mirrors.applications_from(source).flat_map(|(_, moved)| &moved.topics);
             let forgotten: Vec<&String> = topics.filter(|topic| !is_moved(topic)).collect();
-            messages.extend(Box::pin(self.release_subjects(&forgotten)).await.err());
+            messages.extend(Box::pin(self.release_subjects(&forgotten)).await.err().map(Error::into_message));
         }
         if change != LinkChange::default() {
             submit(shard, name, MirrorCommand::Select(Box::new(change))).await?;

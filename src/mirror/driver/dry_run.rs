@@ -3,7 +3,7 @@
 use super::Mirrors;
 use super::commands::SUBMIT_TIMEOUT_MS;
 use super::source_client::{EARLIEST, Source};
-use super::source_error::{CallError, SourceError, check};
+use super::source_error::{check, is_unsupported};
 use super::topic_and_settings_sync::{TOPICS_AT_ONCE, notes};
 use crate::fetch_session::Key;
 use crate::first_few;
@@ -21,6 +21,7 @@ use coreline_formats::log::batch::{self, BatchError};
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::codec::text;
+use coreline_formats::{Error, failure};
 use coreline_io::Monotonic;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeUserScramCredentialsRequest, FetchRequest, TopicName};
@@ -43,7 +44,7 @@ impl Mirrors {
         source: &Source,
         cluster: &Cluster,
         selection: &Selection,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<String>, Error> {
         // No link has the empty name, so each topic is either new or in conflict.
         let survey = Surveyor::default().survey(&self.shard.image(), "", selection, cluster);
         let names: Vec<&str> = survey.changed.iter().map(|topic| topic.name.as_str()).collect();
@@ -112,7 +113,7 @@ impl Mirrors {
         link: &Link,
         source: &Source,
         topics: &[SourceTopic],
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<String>, Error> {
         let (image, mut refused) = (self.shard.image(), Vec::new());
         let default = self.shard.config.effective(cluster_values(&image), keys::DEFAULT_REPLICATION_FACTOR);
         let default = i16::try_from(default).ok().filter(|it| *it > 0).unwrap_or_else(|| replication_factor(&image));
@@ -154,7 +155,8 @@ impl Mirrors {
                 by_broker.entry(leader.broker).or_default().push(((Arc::clone(&name), index), leader.epoch));
             }
         }
-        let (until, mut is_old, mut failure) = (self.shard.runtime.now().plus(FORMATS_WITHIN), BTreeMap::new(), None);
+        let (until, mut is_old) = (self.shard.runtime.now().plus(FORMATS_WITHIN), BTreeMap::new());
+        let mut failure: Option<Error> = None;
         for (broker, partitions) in by_broker {
             failure = self.read_formats(source, (broker, &partitions), until, &mut is_old).await.err().or(failure);
         }
@@ -166,7 +168,7 @@ impl Mirrors {
             format!("Left out: these topics stop at records of a format before Kafka 0.11: {}", first_few(&old, ", "))
         });
         let unchecked = (unchecked > 0).then(|| {
-            let why = failure.unwrap_or_else(|| "the source did not return their records".to_owned());
+            let why = failure.unwrap_or_else(|| "the source did not return their records".into());
             format!("Not checked: the record format of {unchecked} partitions; {why}")
         });
         found.into_iter().chain(unchecked).collect()
@@ -179,12 +181,12 @@ impl Mirrors {
         (broker, partitions): (i32, &[(Key, i32)]),
         until: Monotonic,
         is_old: &mut BTreeMap<Key, bool>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let mut starts = source.offsets(broker, partitions, EARLIEST).await?;
         // Of the batches above the size limit, a response has only the first one. The others are requested again.
         while let Some(first) = starts.keys().next().cloned() {
             if self.shard.runtime.now() >= until {
-                return Err(format!("the check was ended after {} s", FORMATS_WITHIN.as_secs()));
+                return Err(failure!("the check was ended after {} s", FORMATS_WITHIN.as_secs()));
             }
             let topics = starts.iter().take(FORMATS_AT_ONCE).map(|((name, index), start)| {
                 let partition = FetchPartition::default().with_partition(*index).with_fetch_offset(*start);
@@ -211,9 +213,8 @@ impl Mirrors {
 /// Names the users whose passwords must be set here.
 async fn scram_users(source: &Source) -> Option<String> {
     let listed = source.call_any(&DescribeUserScramCredentialsRequest::default().with_users(None)).await;
-    let listed = listed
-        .map_err(SourceError::from)
-        .and_then(|found| check("DescribeUserScramCredentials", found.error_code).map(|()| found.results));
+    let listed =
+        listed.and_then(|found| check("DescribeUserScramCredentials", found.error_code).map(|()| found.results));
     let users: Vec<String> = match listed {
         Ok(users) => users.iter().map(|user| user.user.to_string()).collect(),
         Err(why) => return Some(format!("Not checked: SCRAM users; {why}")),
@@ -227,15 +228,15 @@ async fn scram_users(source: &Source) -> Option<String> {
 }
 
 /// Returns the size of the leaders' logs of some topics, or why the source does not tell it.
-async fn size(source: &Source, cluster: &Cluster, names: &BTreeSet<&str>) -> Result<Result<u64, String>, String> {
+async fn size(source: &Source, cluster: &Cluster, names: &BTreeSet<&str>) -> Result<Result<u64, Error>, Error> {
     let mut bytes = 0u64;
     for broker in cluster.brokers.keys() {
         let dirs = match source.try_call(*broker, &DescribeLogDirsRequest::default().with_topics(None)).await {
-            Err(CallError::Missing(missing)) => return Ok(Err(format!("because {missing}"))),
+            Err(missing) if is_unsupported(&missing) => return Ok(Err(failure!("because {missing}"))),
             response => response?.results,
         };
         if dirs.is_empty() {
-            return Ok(Err("without DESCRIBE on the source cluster".to_owned()));
+            return Ok(Err("without DESCRIBE on the source cluster".into()));
         }
         for topic in dirs.iter().flat_map(|dir| &dir.topics).filter(|topic| names.contains(topic.name.as_str())) {
             let leads = |index| cluster.leader(&topic.name, index).is_some_and(|leader| leader.broker == *broker);

@@ -5,7 +5,7 @@ use super::fetch_memory::Share;
 use super::mirror_on_shard::Running;
 use super::partition::{Partition, SourceOffsets, Step};
 use super::source_client::{EARLIEST, LATEST};
-use super::source_error::{SourceError, check};
+use super::source_error::check;
 use crate::fetch_session::{FetchSession, Key, Position};
 use crate::fetch_size_and_throttle::FETCH_BYTES_MIN;
 use crate::local_log;
@@ -19,6 +19,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::Offset;
 use coreline_formats::log::batch::{self, HEADER_LEN, RecordBatchHeader};
 use coreline_formats::log::retention::Policy;
+use coreline_formats::{Error, failure};
 use coreline_io::Monotonic;
 use coreline_node::peers::Connection;
 use coreline_store::{AppendError, Isolation, MirroredBatches, ReadError, ReadRequest};
@@ -127,13 +128,13 @@ impl Fetcher {
             if let Err(why) = self.round(&partitions).await {
                 self.connection = None;
                 self.session.reset();
-                self.partitions().iter().for_each(|partition| self.mirror.retry(partition, why.clone()));
-                self.mirror.note_problem(why);
+                self.partitions().iter().for_each(|partition| self.mirror.retry(partition, why.to_string()));
+                self.mirror.note_problem(why.into_message());
             }
         }
     }
 
-    async fn round(&mut self, partitions: &[Rc<Partition>]) -> Result<(), String> {
+    async fn round(&mut self, partitions: &[Rc<Partition>]) -> Result<(), Error> {
         self.locate(partitions).await?;
         let runtime = self.mirror.shard.runtime.clone();
         let wait = self.mirror.throttle.next_fetch().since(runtime.now());
@@ -171,7 +172,7 @@ impl Fetcher {
         &mut self,
         asked: &BTreeMap<Key, Asked>,
         wanted: BTreeMap<Key, Position>,
-    ) -> Result<FetchResponse, String> {
+    ) -> Result<FetchResponse, Error> {
         let mirror = Rc::clone(&self.mirror);
         // One that was closed makes the fetch fail, so that all partitions compare their last batch: the broker may have restarted
         // with other versions, or with shorter logs and no leader epoch to tell that.
@@ -195,7 +196,7 @@ impl Fetcher {
             }
             let remedy = "; if a topic has such a large batch, raise its max.message.bytes at the source";
             let remedy = if connection.had_oversize_response() { remedy } else { "" };
-            format!("a fetch from broker {} of the source failed: {error}{remedy}", self.broker)
+            failure!("a fetch from broker {} of the source failed: {error}{remedy}", self.broker)
         })?;
         let records = response.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|data| &data.records);
         mirror.pace.set(mirror.pace.get().after_response(records.map(|records| records.len() as u64).sum(), took));
@@ -209,7 +210,7 @@ impl Fetcher {
         asked: &BTreeMap<Key, Asked>,
         wanted: BTreeMap<Key, Position>,
         sent: (Monotonic, i64),
-    ) -> Result<u64, String> {
+    ) -> Result<u64, Error> {
         let (mirror, response) = (Rc::clone(&self.mirror), self.exchange(asked, wanted).await?);
         if matches!(
             ErrorCode::from(response.error_code),
@@ -315,9 +316,8 @@ impl Fetcher {
 
     /// Handles one partition of a response.
     fn receive(&self, partition: &Rc<Partition>, data: &PartitionData) -> Option<Append> {
-        if let Err(SourceError { mut why, .. }) =
-            check(&format!("a fetch of topic {}", partition.key.0), data.error_code)
-        {
+        if let Err(error) = check(&format!("a fetch of topic {}", partition.key.0), data.error_code) {
+            let mut why = error.into_message();
             if data.error_code == ErrorCode::UnsupportedCompressionType.code() {
                 why.push_str(
                     "; zstd needs Fetch version 10, so upgrade the source or change the topic's compression.type there",
@@ -414,7 +414,7 @@ impl Fetcher {
     }
 
     /// Gives the partitions that were just routed here their cursors.
-    async fn locate(&self, partitions: &[Rc<Partition>]) -> Result<(), String> {
+    async fn locate(&self, partitions: &[Rc<Partition>]) -> Result<(), Error> {
         let (mut routed, mut keys): (Vec<Asked>, Vec<(Key, i32)>) = Default::default();
         for partition in partitions {
             if let Step::Routed(leader) = *partition.step.borrow() {

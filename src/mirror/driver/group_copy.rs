@@ -6,13 +6,14 @@ use super::group_remarks::{NO_START, Remark};
 use super::mirror_on_shard::Running;
 use super::offsets_state::{Group, Offsets, Reads};
 use super::source_client::Listing;
-use super::source_error::{SourceError, check};
+use super::source_error::check;
 use crate::first_few;
 use crate::group_offset_ownership::{Owner, is_compared_since};
 use coreline_cluster::controller::image::TopicImage;
 use coreline_cluster::controller::mirrors::TopicState;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::mirror::partition_state;
+use coreline_formats::{Error, failure};
 use coreline_security::acl_binding::ResourceKind;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -33,11 +34,7 @@ struct AtSource {
 }
 
 impl Mirrors {
-    pub(super) async fn copy_group(
-        self: &Rc<Self>,
-        pass: &Pass<'_>,
-        group: &Group,
-    ) -> Result<Option<Remark>, SourceError> {
+    pub(super) async fn copy_group(self: &Rc<Self>, pass: &Pass<'_>, group: &Group) -> Result<Option<Remark>, Error> {
         let (running, listed) = (pass.running, pass.source.listed.get(group));
         let before = running.offsets.seen.borrow().get(group).cloned().unwrap_or_default();
         let local = self.read_local(group).await?;
@@ -83,7 +80,7 @@ impl Mirrors {
         let gone = self.confirm(pass, found.coordinator, &plan).await?;
         let Plan { mut changes, mut seen, leaderless, is_stale, .. } = plan;
         let failure =
-            leaderless.filter(|_| pass.is_final).map(|id| format!("{} has no leader", image.partition_name(id)).into());
+            leaderless.filter(|_| pass.is_final).map(|id| failure!("{} has no leader", image.partition_name(id)));
         changes.retain(|(id, _)| !gone.contains(&id.topic));
         if !changes.is_empty() && !self.change_local(group, local, changes, true).await? {
             // What was seen before stays, so that the change is made once the members have left.
@@ -105,7 +102,7 @@ impl Mirrors {
     }
 
     /// Reads the offsets that a pass copies.
-    async fn read_source(&self, pass: &Pass<'_>, group: &Group, here: &Here) -> Result<AtSource, SourceError> {
+    async fn read_source(&self, pass: &Pass<'_>, group: &Group, here: &Here) -> Result<AtSource, Error> {
         let (source, listed) = (&pass.running.source, pass.source.listed.get(group));
         let brokers = listed.map_or(&pass.source.brokers[..], |(broker, _)| std::slice::from_ref(broker));
         let is_dry_run = pass.only.is_some_and(|only| only.is_dry_run);
@@ -145,7 +142,7 @@ impl Mirrors {
         group: &Group,
         kept: Option<&Here>,
         AtSource { offsets, unstarted, coordinator, .. }: &mut AtSource,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let mut starts = Offsets::from_iter(unstarted.iter().filter_map(|id| Some((*id, kept?.get(id)?.0))));
         unstarted.retain(|id| !starts.contains_key(id));
         starts.extend(self.first_starts(pass, (group, *coordinator), unstarted).await?);
@@ -162,7 +159,7 @@ impl Mirrors {
 
     /// Has a broker of the source confirm a plan. Returns the topics whose offsets must not change: one that is deleted at the
     /// source takes its offsets with it, but here it stops and keeps them.
-    async fn confirm(self: &Rc<Self>, pass: &Pass<'_>, broker: i32, plan: &Plan) -> Result<Vec<TopicId>, String> {
+    async fn confirm(self: &Rc<Self>, pass: &Pass<'_>, broker: i32, plan: &Plan) -> Result<Vec<TopicId>, Error> {
         for (id, end) in &plan.passed_ends {
             self.check_is_beyond_source(pass.running, *id, *end).await?;
         }
@@ -182,7 +179,7 @@ impl Mirrors {
         let changed = plan.changes.iter().map(|(id, _)| *id);
         let late = self.await_comparison(pass, changed.filter(|id| without_id.contains(&id.topic)).collect()).await;
         if let Some(id) = late.first().filter(|_| pass.is_final) {
-            return Err(format!(
+            return Err(failure!(
                 "{} has not been compared with the source yet",
                 self.shard.image().partition_name(*id)
             ));
@@ -220,7 +217,7 @@ impl Mirrors {
         pass: &Pass<'_>,
         (group, coordinator): (&Group, i32),
         ids: &BTreeSet<PartitionId>,
-    ) -> Result<Offsets, String> {
+    ) -> Result<Offsets, Error> {
         if ids.is_empty() {
             return Ok(Offsets::new());
         }
@@ -256,7 +253,7 @@ impl Mirrors {
     }
 
     /// The last offset of a group that moves is beyond the `end` here. It would repeat records unless the source ends there, too.
-    async fn check_is_beyond_source(&self, running: &Running, id: PartitionId, end: i64) -> Result<(), String> {
+    async fn check_is_beyond_source(&self, running: &Running, id: PartitionId, end: i64) -> Result<(), Error> {
         let image = self.shard.image();
         let names = Vec::from_iter(image.topic_by_id(id.topic).map(|topic| Arc::clone(&topic.name)));
         let ends = running.source.ends(&running.source.metadata(Listing::Named(&names)).await?, &names).await?;
@@ -264,7 +261,7 @@ impl Mirrors {
         if there == Some(&end) {
             return Ok(());
         }
-        Err(format!(
+        Err(failure!(
             "it has read beyond offset {end} of {}, which the mirror has reached so far",
             image.partition_name(id)
         ))
@@ -278,7 +275,7 @@ impl Mirrors {
         broker: i32,
         ids: &BTreeSet<TopicId>,
         ends: &Offsets,
-    ) -> Result<(Vec<TopicId>, Vec<TopicId>), String> {
+    ) -> Result<(Vec<TopicId>, Vec<TopicId>), Error> {
         if ids.is_empty() {
             return Ok((Vec::new(), Vec::new()));
         }
@@ -307,7 +304,7 @@ impl Mirrors {
     }
 
     /// Fails unless fetchers have compared all partitions of these topics with the source.
-    async fn check_are_compared(self: &Rc<Self>, running: &Running, ids: &[TopicId]) -> Result<(), String> {
+    async fn check_are_compared(self: &Rc<Self>, running: &Running, ids: &[TopicId]) -> Result<(), Error> {
         if ids.is_empty() {
             return Ok(());
         }
@@ -316,9 +313,11 @@ impl Mirrors {
             if let Some(topic) = image.topic_by_id(TopicId(id)).filter(|topic| ids.contains(&topic.id))
                 && row.state != partition_state::FETCHING
             {
-                return Err(format!(
+                return Err(failure!(
                     "{}-{} is {}, so its offset cannot move back yet",
-                    topic.name, row.index, row.state
+                    topic.name,
+                    row.index,
+                    row.state
                 ));
             }
         }

@@ -2,18 +2,18 @@
 
 use super::Mirrors;
 use super::group_plan::Pass;
-use super::group_remarks::{Remark, Remarks};
+use super::group_remarks::{Note, NoteKind, Remark, Remarks};
 use super::group_settings::GroupSettings;
 use super::messages::{MirrorCall, MirrorReply};
 use super::mirror_on_shard::Running;
 use super::offsets_state::{Group, Offsets, Reads};
-use super::source_error::{COORDINATORS_CHANGED, SourceError};
+use super::source_error::{COORDINATORS_CHANGED, from_wire, needs_operator, report};
 use super::stuck_partitions::see_describe;
 use super::topic_and_settings_sync::{FULL_ROUND_EVERY, INTERVAL};
 use crate::first_few;
 use crate::group_offset_ownership::Handover;
 use crate::options::{LastCopy, Options};
-use crate::states::{Finding, Item, State, States, UNDECIDED};
+use crate::states::{Finding, Item, State, States};
 use crate::topic_selection::Selection;
 use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::mirrors::{Link, LinkState, TopicState};
@@ -21,6 +21,7 @@ use coreline_coordinators::groups::copied_offsets::Changes;
 use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, partition_state};
 use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
+use coreline_formats::{Error, failure};
 use coreline_jobs::Kind;
 use coreline_node::coordinator::groups::offsets_topic::OFFSETS;
 use coreline_security::acl_binding::ResourceKind;
@@ -38,7 +39,7 @@ const GROUPS_AT_ONCE: usize = 32;
 
 impl Mirrors {
     /// Carries out `CopyOffsets`, `RewindOffsets` or `ListGroups` for the groups that this broker coordinates.
-    pub(super) async fn commit_on_node(self: &Rc<Self>, request: &AlterMirrorRequest) -> Result<Vec<String>, String> {
+    pub(super) async fn commit_on_node(self: &Rc<Self>, request: &AlterMirrorRequest) -> Result<Vec<String>, Error> {
         let only = LastCopy { topics: request.topics.iter().cloned().collect(), ..Options::of(request)?.last_copy };
         let call = match Action::from_wire(request.action) {
             Some(Action::RewindOffsets) => MirrorCall::RewindOffsets(request.topics.clone()),
@@ -48,7 +49,7 @@ impl Mirrors {
         };
         match self.call(self.shard.last_shard(), call).await {
             Some(MirrorReply::Copied(copied)) => copied,
-            _ => Err(CommandError::stopping().message),
+            _ => Err(CommandError::stopping().message.into()),
         }
     }
 
@@ -56,29 +57,34 @@ impl Mirrors {
     pub(super) async fn commit_on_all_brokers(
         self: &Rc<Self>,
         request: &AlterMirrorRequest,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<String>, Error> {
         let of_broker = async |broker: BrokerId| {
             if broker == self.shard.node_id() {
                 return self.commit_on_node(request).await;
             }
             let response = self.ask(broker, request, BROKER_TIMEOUT).await?;
-            response.error_message.map_or(Ok(response.messages), Err)
+            response.error_message.map_or(Ok(response.messages), |why| Err(from_wire(why)))
         };
         // If a coordinator moves meanwhile, both its brokers may take a group for that of the other.
         let coordinators = || self.shard.image().topic(OFFSETS_TOPIC).cloned();
         let before = coordinators();
         let notes = try_join_all(self.shard.active_brokers().into_iter().map(of_broker)).await?;
         if coordinators() != before {
-            return Err(COORDINATORS_CHANGED.to_owned());
+            return Err(Error::transient(COORDINATORS_CHANGED));
         }
         Ok(notes.concat())
     }
 
-    fn check_coordinators(&self) -> Result<(), String> {
+    /// As [`Self::commit_on_all_brokers`], for `CopyOffsets`.
+    pub(super) async fn copy_on_all_brokers(self: &Rc<Self>, request: &AlterMirrorRequest) -> Result<Vec<Note>, Error> {
+        Ok(self.commit_on_all_brokers(request).await?.into_iter().map(Note::from_wire).collect())
+    }
+
+    fn check_coordinators(&self) -> Result<(), Error> {
         let image = self.shard.image();
         let mut partitions = image.topic(OFFSETS_TOPIC).into_iter().flat_map(|topic| &topic.partitions);
         if partitions.any(|partition| image.leader_of(partition).is_none()) {
-            return Err("some groups have no coordinator in this cluster".to_owned());
+            return Err("some groups have no coordinator in this cluster".into());
         }
         Ok(())
     }
@@ -86,7 +92,7 @@ impl Mirrors {
     /// Moves the offsets in truncated partitions back to the common end, so that no group skips the records that get those
     /// offsets next. The others in these partitions are committed again without their leader epochs, which the log may have lost,
     /// and share groups forget what they have acknowledged beyond their start.
-    pub(super) async fn rewind_offsets(&self, topics: &[String]) -> Result<Vec<String>, String> {
+    pub(super) async fn rewind_offsets(&self, topics: &[String]) -> Result<Vec<String>, Error> {
         let image = self.shard.image();
         let rewinding = |name: &String| {
             let id = image.topic(name)?.id;
@@ -94,7 +100,7 @@ impl Mirrors {
                 .filter(|(_, topic)| topic.rewinds.iter().all(|rewind| rewind.is_done))
         };
         let topics: Option<BTreeMap<_, _>> = topics.iter().map(rewinding).collect();
-        let topics = topics.ok_or_else(|| format!("broker {} has other metadata", self.shard.node_id()))?;
+        let topics = topics.ok_or_else(|| failure!("broker {} has other metadata", self.shard.node_id()))?;
         self.check_coordinators()?;
         let mut in_use = Vec::new();
         for group in self.local_groups().await? {
@@ -109,7 +115,7 @@ impl Mirrors {
             }
         }
         if !in_use.is_empty() {
-            return Err(format!("stop the consumers of these groups in this cluster: {}", first_few(&in_use, ", ")));
+            return Err(failure!("stop the consumers of these groups in this cluster: {}", first_few(&in_use, ", ")));
         }
         Ok(Vec::new())
     }
@@ -121,12 +127,12 @@ impl Mirrors {
             job.working();
             running.offsets.passes.set(running.offsets.passes.get().wrapping_add(1));
             match self.copy_offsets(&running, false, None).await {
-                Ok(notes) => match notes.iter().find(|note| note.starts_with(UNDECIDED)) {
-                    Some(why) => job.blocked(why, see_describe(&running.name)),
+                Ok(notes) => match notes.iter().find(|note| note.is_undecided()) {
+                    Some(note) => job.blocked(&note.text, see_describe(&running.name)),
                     None => job.idle(),
                 },
                 Err(why) => {
-                    why.report(&job, &running.name);
+                    report(&why, &job, &running.name);
                     running.note_problem(format!("group offsets: {why}"));
                 }
             }
@@ -138,12 +144,12 @@ impl Mirrors {
         self: &Rc<Self>,
         name: &str,
         only: Option<&LastCopy>,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<String>, Error> {
         let running =
-            self.find(name).ok_or_else(|| format!("broker {} does not run the mirror yet", self.shard.node_id()))?;
+            self.find(name).ok_or_else(|| failure!("broker {} does not run the mirror yet", self.shard.node_id()))?;
         // This broker must know which topics the other one has just created, and which groups have moved.
         self.shard.catch_up(super::commands::SUBMIT_TIMEOUT_MS).await.map_err(|error| error.message)?;
-        Ok(self.copy_offsets(&running, true, only).await?)
+        Ok(self.copy_offsets(&running, true, only).await?.into_iter().map(|note| note.text).collect())
     }
 
     /// Makes one pass. With `is_final`, offsets in open transactions are an error. Returns notes for the operator.
@@ -152,7 +158,7 @@ impl Mirrors {
         running: &Running,
         is_final: bool,
         only: Option<&LastCopy>,
-    ) -> Result<Vec<String>, SourceError> {
+    ) -> Result<Vec<Note>, Error> {
         let link = self.shard.image().mirrors.links.get(&running.name).cloned();
         if is_final && link.as_ref().is_some_and(|link| link.extras.groups && link.state == LinkState::Paused) {
             return Err("the mirror was paused during the promotion".into());
@@ -183,7 +189,7 @@ impl Mirrors {
                     running.offsets.seen.borrow_mut().retain(|group, _| groups.contains(group));
                     running.offsets.reads.borrow_mut().retain(|group, _| source.listed.contains_key(group));
                 }
-                Err(why) => failure = Some(why.into()),
+                Err(why) => failure = Some(why),
             }
         }
         let mut remarks = Remarks::new();
@@ -268,7 +274,8 @@ impl Mirrors {
                 .notes
                 .replace(lasting.iter().filter_map(|remark| Some(remark.about(remarks.get(remark)?))).collect());
         }
-        let notes = remarks.iter().map(|(remark, groups)| remark.about(groups)).chain(pass.notes.take());
+        let unstarted = pass.notes.take().into_iter().map(|text| Note { kind: NoteKind::NoStart, text });
+        let notes = remarks.iter().map(|(remark, groups)| remark.note(groups)).chain(unstarted);
         failure.map_or_else(|| Ok(notes.collect()), Err)
     }
 
@@ -278,7 +285,7 @@ impl Mirrors {
         (pass, link): (&Pass<'_>, &Link),
         groups: &BTreeSet<Group>,
         remarks: &mut Remarks,
-    ) -> Result<(), SourceError> {
+    ) -> Result<(), Error> {
         let (state, only) = (&pass.running.offsets, pass.only);
         let resting = if pass.is_final { BTreeSet::new() } else { state.resting() };
         let seen = |group: &Group| state.seen.borrow().get(group).cloned().unwrap_or_default();
@@ -314,9 +321,9 @@ impl Mirrors {
                     Some(Remark::UsedHere)
                 }
                 Ok(remark) => remark,
-                Err(error) if error.is_forbidden && !pass.is_listed(group) => Some(Remark::Forbidden),
+                Err(error) if needs_operator(&error) && !pass.is_listed(group) => Some(Remark::Forbidden),
                 Err(error) => {
-                    failure = Some(SourceError { why: format!("group {}: {error}", group.id), ..error });
+                    failure = Some(error.about(format_args!("group {}", group.id)));
                     None
                 }
             };
@@ -333,7 +340,7 @@ impl Mirrors {
         (pass, link): (&Pass<'_>, &Link),
         mut following: BTreeSet<&Group>,
         remarks: &mut Remarks,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let (state, image) = (&pass.running.offsets, self.shard.image());
         let (moved, is_full) =
             (image.mirrors.moved(&link.source_cluster_id), state.passes.get() % FULL_ROUND_EVERY == 1);

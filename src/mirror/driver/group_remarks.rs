@@ -16,27 +16,44 @@ const NO_SETTINGS: &str = "Undecided: the settings of these groups do not all ap
 pub(super) const NO_START: &str = "The source has no start offset for share group";
 
 /// What a note means for a promotion.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NoteKind {
     /// Groups that are to move were used in this cluster.
     UsedHere,
     /// The settings of some groups do not all apply here.
     UnfitSettings,
+    /// The mirror may not read the offsets of some groups, or leaves some of them out.
+    Uncopied,
     /// The source does not tell where a share group has begun.
     NoStart,
     Other,
 }
 
-impl NoteKind {
-    /// Brokers send each other their notes only as text, also those of other releases, so the beginnings must not change.
-    pub(super) fn of(note: &str) -> Self {
+/// A sentence about groups, for the operator.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Note {
+    pub(super) kind: NoteKind,
+    pub(super) text: String,
+}
+
+impl Note {
+    /// Restores the kind of a note that a broker has responded with. AlterMirror carries only its text, also between releases,
+    /// so the beginnings must not change.
+    pub(super) fn from_wire(text: String) -> Self {
         let kinds = [
-            (USED_HERE, Self::UsedHere),
-            (UNFIT, Self::UnfitSettings),
-            (NO_SETTINGS, Self::UnfitSettings),
-            (NO_START, Self::NoStart),
+            (USED_HERE, NoteKind::UsedHere),
+            (UNFIT, NoteKind::UnfitSettings),
+            (NO_SETTINGS, NoteKind::UnfitSettings),
+            (states::UNDECIDED, NoteKind::Uncopied),
+            (NO_START, NoteKind::NoStart),
         ];
-        kinds.into_iter().find(|(beginning, _)| note.starts_with(*beginning)).map_or(Self::Other, |(_, kind)| kind)
+        let found = kinds.into_iter().find(|(beginning, _)| text.starts_with(*beginning));
+        Self { kind: found.map_or(NoteKind::Other, |(_, kind)| kind), text }
+    }
+
+    /// Returns true if it names groups that are [undecided](states::State::Undecided).
+    pub(super) fn is_undecided(&self) -> bool {
+        matches!(self.kind, NoteKind::UnfitSettings | NoteKind::Uncopied)
     }
 }
 
@@ -59,6 +76,16 @@ pub(super) enum Remark {
 }
 
 impl Remark {
+    pub(super) fn note(self, groups: &[String]) -> Note {
+        let kind = match self {
+            Self::UsedHere => NoteKind::UsedHere,
+            Self::NoSettings | Self::Unfit => NoteKind::UnfitSettings,
+            Self::Forbidden | Self::Uncopied => NoteKind::Uncopied,
+            _ => NoteKind::Other,
+        };
+        Note { kind, text: self.about(groups) }
+    }
+
     pub(super) fn about(self, groups: &[String]) -> String {
         let text = match self {
             Self::InUseHere => "These groups have members in this cluster, and keep the offsets that they have here",
@@ -96,3 +123,19 @@ impl Remark {
 
 /// The ids of the groups with each remark. Those about settings have the reason after each.
 pub(super) type Remarks = BTreeMap<Remark, Vec<String>>;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_note_keeps_its_kind_between_brokers() {
+        use Remark as R;
+        let deciding = [R::UsedHere, R::Forbidden, R::NoSettings, R::Unfit, R::Uncopied];
+        let others = [R::InUseHere, R::OwnedHere, R::OnlyHere, R::ActiveThere, R::Repeats, R::MovedButActive];
+        for remark in deciding.into_iter().chain(others).chain([R::DeletedHere, R::DeletedThere]) {
+            let note = remark.note(&["g".to_owned()]);
+            assert_eq!(Note::from_wire(note.text.clone()), note);
+        }
+    }
+}

@@ -14,6 +14,7 @@ use coreline_config::keys::{self, ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX};
 use coreline_config::resource_type::GROUP;
 use coreline_config::share_keys::{DEAD_LETTER_ENABLE, DEAD_LETTER_TOPIC};
 use coreline_config::{AlterOperation, Scope, alter, validate_group};
+use coreline_formats::Error;
 use coreline_formats::protocol::codec::text;
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -40,7 +41,7 @@ impl Mirrors {
         &self,
         (link, source): (&Link, &Source),
         groups: &[&'g Group],
-    ) -> Result<Vec<GroupSettings<'g>>, String> {
+    ) -> Result<Vec<GroupSettings<'g>>, Error> {
         let mut all = Vec::new();
         if !source.has_group_settings() {
             return Ok(all);
@@ -82,7 +83,7 @@ impl Mirrors {
         &self,
         (link, source): (&Link, &Source),
         own: &BTreeMap<String, String>,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<Option<String>, Error> {
         let (image, config) = (self.shard.image(), &self.shard.config);
         if let Err(error) = validate_group(config, own) {
             return Ok(Some(error.to_string()));
@@ -119,7 +120,7 @@ impl Mirrors {
         Ok(why.map(|why| format!("its dead-letter topic {name} {why}")))
     }
 
-    pub(super) async fn copy_group_settings(&self, all: &[GroupSettings<'_>]) -> Result<(), String> {
+    pub(super) async fn copy_group_settings(&self, all: &[GroupSettings<'_>]) -> Result<(), Error> {
         let (image, none) = (self.shard.image(), BTreeMap::new());
         let changes = Vec::from_iter(all.iter().filter_map(|GroupSettings { group, supported, .. }| {
             let wanted = supported.as_ref().filter(|it| *it != image.group_configs.get(&group.id).unwrap_or(&none))?;

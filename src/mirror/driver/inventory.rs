@@ -12,6 +12,7 @@ use crate::states::{Finding, Inventory, Item, Row, State, States, merged};
 use crate::topic_selection::Selection;
 use coreline_cluster::controller::mirrors::Link;
 use coreline_cluster::singleton_tasks::runner;
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::mirror::DescribeMirrorRequest;
@@ -37,7 +38,7 @@ impl Mirrors {
         &self,
         link: &Link,
         (source, cluster): (&Source, &Cluster),
-    ) -> Result<Inventory, String> {
+    ) -> Result<Inventory, Error> {
         let (image, names) = (self.shard.image(), cluster.topics.keys().filter(|name| !name.starts_with("__")));
         let mut seen: Inventory = names.clone().map(|name| (Item::Topic(name.clone()), Finding::Nothing)).collect();
         let states = States::new(&image, link)?;
@@ -60,7 +61,7 @@ impl Mirrors {
         &self,
         link: &Link,
         (source, cluster): (&Source, &Cluster),
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<String>, Error> {
         let mut left = Leftovers { seen: self.seen_topics(link, (source, cluster)).await?, ..Leftovers::default() };
         let _ = self.read_rights(("", link), source, cluster, &mut left).await;
         let mut unfit = Vec::new();
@@ -68,7 +69,7 @@ impl Mirrors {
             && let Ok((around, groups)) = source.survey(cluster, Wanted { named: &BTreeSet::new(), others: true }).await
         {
             unfit = self.find_unfit((link, source), &around, groups.listed.keys()).await.unwrap_or_default();
-            let is_forbidden = |why: &String| why.contains(ErrorCode::GroupAuthorizationFailed.name());
+            let is_forbidden = |why: &Error| why.has_code(ErrorCode::GroupAuthorizationFailed);
             let forbidden =
                 around.groups.into_iter().filter(|(_, facts)| facts.failure.as_ref().is_some_and(is_forbidden));
             left.seen.extend(forbidden.map(|(id, _)| (Item::Group(id), Finding::Forbidden)));
@@ -83,7 +84,7 @@ impl Mirrors {
         (link, source): (&Link, &Source),
         around: &Surroundings,
         listed: impl Iterator<Item = &Group>,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<String>, Error> {
         let (image, selection) = (self.shard.image(), Selection::of(link)?);
         let (states, mut remarks, mut groups) = (States::new(&image, link)?, Remarks::new(), Vec::new());
         let follows = |group: &&Group| {

@@ -9,6 +9,7 @@ use coreline_coordinators::groups::copied_offsets::{Changes, CopyOffsets, HeldOf
 use coreline_coordinators::groups::{Client, Request, Response};
 use coreline_coordinators::share_state::progress::ProgressRequest;
 use coreline_coordinators::share_state::snapshot::Snapshot;
+use coreline_formats::Error;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::codec::text;
@@ -29,7 +30,7 @@ fn client() -> Client {
 }
 
 impl Mirrors {
-    pub(super) async fn local_groups(&self) -> Result<Vec<Group>, String> {
+    pub(super) async fn local_groups(&self) -> Result<Vec<Group>, Error> {
         let mut groups = Vec::new();
         let step = |after| Request::ListGroups { request: ListGroupsRequest::default(), after };
         let take = |response: Response| {
@@ -55,7 +56,7 @@ impl Mirrors {
         }
     }
 
-    pub(super) async fn read_local(&self, group: &Group) -> Result<Local, String> {
+    pub(super) async fn read_local(&self, group: &Group) -> Result<Local, Error> {
         let id = || Arc::clone(&group.id);
         let read = async {
             if !group.is_share {
@@ -90,7 +91,7 @@ impl Mirrors {
         known: Local,
         changes: Changes,
         marks: bool,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, Error> {
         assert!(!changes.is_empty(), "a group must not be created for nothing");
         let id = || Arc::clone(&group.id);
         let change = async {

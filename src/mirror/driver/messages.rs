@@ -1,6 +1,7 @@
 //! The messages between cores about mirrors.
 
 use crate::options::LastCopy;
+use coreline_formats::Error;
 use coreline_formats::protocol::mirror::Progress;
 use coreline_node::cores::messages::ShardCall;
 
@@ -45,5 +46,5 @@ pub enum MirrorReply {
     /// To `Share`.
     Done,
     /// To the others: notes for the operator, or why some offsets were not committed.
-    Copied(Result<Vec<String>, String>),
+    Copied(Result<Vec<String>, Error>),
 }

@@ -6,6 +6,7 @@
 //! | file | job |
 //! | --- | --- |
 //! | `source_client` | requests to the source, other than fetches |
+//! | `source_error` | which errors pass soon, and which need an operator |
 //! | `messages` | requests between the shards |
 //! | `commands` | changes of the metadata |
 //! | `mirror_on_shard` | one mirror on one shard: its partitions and tasks |

@@ -7,6 +7,7 @@ use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::commands::find_link;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::mirror::{DescribeMirrorRequest, DescribeMirrorResponse, MirrorRow, Progress};
+use coreline_formats::{Error, failure};
 use coreline_shards::ShardId;
 use futures_util::future::{join, join_all};
 use kafka_protocol::protocol::Request;
@@ -35,26 +36,26 @@ impl Mirrors {
         broker: BrokerId,
         request: &Q,
         timeout: Duration,
-    ) -> Result<Q::Response, String> {
+    ) -> Result<Q::Response, Error> {
         let response = self.shard.call_broker(broker, 0, request, timeout).await;
-        response.map_err(|error| format!("broker {broker} did not respond: {error}"))
+        response.map_err(|error| failure!("broker {broker} did not respond: {error}"))
     }
 
     /// A broker that does not respond is named among the problems.
     pub(super) async fn progress_of_cluster(self: &Rc<Self>, name: &str) -> Progress {
         let request = DescribeMirrorRequest { name: name.to_owned(), is_local: true, ..Default::default() };
-        let of_broker = async |broker: BrokerId| {
+        let of_broker = async |broker: BrokerId| -> Result<Progress, Error> {
             if broker == self.shard.node_id() {
                 return Ok(self.progress_of_node(name).await);
             }
             let response = self.ask(broker, &request, TIMEOUT).await?;
-            response.error_message.map_or(Ok(response.local), |why| Err(format!("broker {broker}: {why}")))
+            response.error_message.map_or(Ok(response.local), |why| Err(failure!("broker {broker}: {why}")))
         };
         let mut progress = Progress::default();
         for part in join_all(self.shard.active_brokers().into_iter().map(of_broker)).await {
             match part {
                 Ok(part) => progress.add(part),
-                Err(why) => progress.problems.push(why),
+                Err(why) => progress.problems.push(why.into_message()),
             }
         }
         progress

@@ -17,7 +17,7 @@
 use super::Mirrors;
 use super::commands::{SUBMIT_TIMEOUT_MS, submit};
 use super::create_change_delete::{Caller, invalid};
-use super::group_remarks::NoteKind;
+use super::group_remarks::{Note, NoteKind};
 use super::source_client::{Listing, Source};
 use super::source_survey::Wanted;
 use super::topic_and_settings_sync::Leftovers;
@@ -27,7 +27,6 @@ use crate::options::{LastCopy, Options};
 use crate::promotion::{losses, obstacle};
 use crate::shared_schemas::stay_shared;
 use crate::source_response_parsing::Cluster;
-use crate::states::UNDECIDED;
 use crate::topic_selection::{CREATED_AGAIN, Surveyor};
 use coreline_cluster::controller::commands::{MirrorCommand, find_link};
 use coreline_cluster::controller::mirrors::applications::Application;
@@ -36,6 +35,7 @@ use coreline_cluster::controller::{ClusterImage, CommandError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, TopicId};
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, TopicRow, flag, partition_state};
+use coreline_formats::{Error, failure};
 use coreline_io::Monotonic;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -61,13 +61,13 @@ struct Position {
 }
 
 impl Position {
-    fn why_not(&self, before: &Self) -> String {
+    fn why_not(&self, before: &Self) -> Error {
         let why = if self.groups != before.groups || self.ends.is_empty() && !self.groups.is_empty() {
             "offsets are still being committed at the source; stop the consumers"
         } else {
             "the source is still being written to; stop its producers"
         };
-        why.to_owned()
+        why.into()
     }
 }
 
@@ -78,9 +78,10 @@ pub(super) fn read_move(image: &ClusterImage, request: &AlterMirrorRequest) -> R
 }
 
 /// Refuses a promotion if the notes of its last copy of offsets name a group that was used here, or would not work here.
-pub(super) fn check_groups(notes: &[String]) -> Result<(), CommandError> {
-    check_decided(&Vec::from_iter(notes.iter().filter(|note| NoteKind::of(note) == NoteKind::UnfitSettings).cloned()))?;
-    match notes.iter().find(|note| NoteKind::of(note) == NoteKind::UsedHere) {
+pub(super) fn check_groups(notes: &[Note]) -> Result<(), CommandError> {
+    let first = |kind: NoteKind| notes.iter().find(|note| note.kind == kind).map(|note| &note.text);
+    check_decided(first(NoteKind::UnfitSettings))?;
+    match first(NoteKind::UsedHere) {
         Some(note) => Err(invalid(format!(
             "{note}. Delete them here to take the offsets of the source, or use --ignore-warnings to keep those here."
         ))),
@@ -88,9 +89,9 @@ pub(super) fn check_groups(notes: &[String]) -> Result<(), CommandError> {
     }
 }
 
-/// Refuses the promotion of a whole mirror if some notes name what is undecided. It would stay behind for good.
-pub(super) fn check_decided(notes: &[String]) -> Result<(), CommandError> {
-    match notes.iter().find(|note| note.starts_with(UNDECIDED)) {
+/// Refuses the promotion of a whole mirror if there is a note about something undecided. That would stay behind for good.
+pub(super) fn check_decided(undecided: Option<&String>) -> Result<(), CommandError> {
+    match undecided {
         Some(note) => {
             Err(invalid(format!("{note}. Nothing was changed. To promote all the same, use --ignore-warnings.")))
         }
@@ -137,7 +138,7 @@ impl Mirrors {
     }
 
     /// Tells a move which topics of this cluster its groups may have read at the source.
-    pub(super) async fn find_own_topics(&self, name: &str, source: &Source, moving: &mut Move) -> Result<(), String> {
+    pub(super) async fn find_own_topics(&self, name: &str, source: &Source, moving: &mut Move) -> Result<(), Error> {
         if !moving.waiting.is_empty() {
             let (handover, image) = (self.handover(name, source).await?, self.shard.image());
             let own = handover.mirrored.iter().filter_map(|id| Some(image.topic_by_id(TopicId(*id))?.name.to_string()));
@@ -147,30 +148,29 @@ impl Mirrors {
     }
 
     /// Refuses the promotion of a whole mirror if a share group that reads its topics could not write its dead letters here.
+    /// The caller must first catch up with the metadata, because other brokers have just copied the settings of their groups.
     pub(super) async fn check_dead_letters(
         &self,
         (name, link): (&str, &Link),
         (source, cluster): (&Source, &Cluster),
-    ) -> Result<(), CommandError> {
-        // Other brokers have just copied the settings of their groups.
-        self.shard.catch_up(SUBMIT_TIMEOUT_MS).await?;
+    ) -> Result<(), Error> {
         let image = self.shard.image();
         let stuck = Move::with_letters_elsewhere(&image, (name, link));
         if stuck.is_empty() {
             return Ok(());
         }
         let named = stuck.keys().cloned().collect();
-        let (around, _) = source.survey(cluster, Wanted { named: &named, others: false }).await.map_err(invalid)?;
+        let (around, _) = source.survey(cluster, Wanted { named: &named, others: false }).await?;
         let is_of_link = |topic: &String| {
             image.topic(topic).and_then(|topic| image.mirrors.topic(topic.id)).is_some_and(|topic| topic.link == name)
         };
         let reads_here =
             |group: &String| around.groups.get(group).is_some_and(|facts| facts.offsets.keys().any(is_of_link));
         match stuck.iter().find(|(group, _)| reads_here(group)) {
-            Some((group, (topic, other))) => Err(invalid(format!(
+            Some((group, (topic, other))) => Err(failure!(
                 "The dead letters of group {group} need topic {topic}, which must first be promoted in mirror {other}. Correct \
                  that, or use --ignore-warnings to promote without it."
-            ))),
+            )),
             None => Ok(()),
         }
     }
@@ -181,7 +181,7 @@ impl Mirrors {
         name: &str,
         mut last: LastCopy,
         around: &Surroundings,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<Note>, Error> {
         let (others, mut notes) = (Move::other_links(&self.shard.image(), name, &last.groups, around), Vec::new());
         // An empty request would stand for the whole mirror.
         if last.topics.is_empty() && last.groups.is_empty() {
@@ -192,7 +192,7 @@ impl Mirrors {
             let options = Options { last_copy: last.clone(), ..Options::default() };
             let request =
                 options.request(Action::CopyOffsets, AlterMirrorRequest { name, topics, ..Default::default() });
-            notes.extend(self.commit_on_all_brokers(&request).await?);
+            notes.extend(self.copy_on_all_brokers(&request).await?);
         }
         Ok(notes)
     }
@@ -203,10 +203,10 @@ impl Mirrors {
         name: &str,
         moving: &Move,
         is_gone: bool,
-    ) -> Result<Surroundings, CommandError> {
+    ) -> Result<Surroundings, Error> {
         match Box::pin(self.survey_copies(name, is_gone)).await {
             Err(why) if !moving.waiting.is_empty() => {
-                Err(invalid(format!("Cannot read the groups: {why}. Try again.")))
+                Err(why.reworded(|why| format!("Cannot read the groups: {why}. Try again.")))
             }
             around => Ok(around.unwrap_or_else(|_| {
                 let topics = self.shard.image().visible_topics().map(|topic| topic.name.to_string()).collect();
@@ -271,7 +271,7 @@ impl Promotion<'_> {
     }
 
     /// Copies ACLs and quotas for the last time. A move holds for all mirrors of its source, so each of them does.
-    async fn copy_last_rights(&self, (source, cluster): (&Source, &Cluster)) -> Result<(), String> {
+    async fn copy_last_rights(&self, (source, cluster): (&Source, &Cluster)) -> Result<(), Error> {
         let (shard, own) = (&*self.mirrors.shard, &self.request.name);
         let (image, records_move) = (shard.image(), self.records_move() || self.move_of_whole().is_some());
         let id = &find_link(&image, own).map_err(|error| error.message)?.source_cluster_id;
@@ -297,7 +297,7 @@ impl Promotion<'_> {
             }
         }
         match paused.into_iter().find(|name| *name == own || self.needs_copies_of(name)) {
-            Some(name) => Err(format!("mirror '{name}' is paused")),
+            Some(name) => Err(failure!("mirror '{name}' is paused")),
             None => Ok(()),
         }
     }
@@ -327,7 +327,7 @@ impl Promotion<'_> {
         let (name, image) = (self.request.name.as_str(), self.mirrors.shard.image());
         let link = find_link(&image, name)?;
         if let Some(whole) = self.move_of_whole() {
-            let around = self.mirrors.survey_without_source(name, &whole, false).await?;
+            let around = self.mirrors.survey_without_source(name, &whole, false).await.map_err(invalid)?;
             let (application, _) = whole.decide(&image, (name, link), &around);
             self.messages.push(format!(
                 "Other mirrors still copy ACLs or quotas of this source. To keep them from those of groups and consumers, too, \
@@ -342,7 +342,11 @@ impl Promotion<'_> {
         moving.check_names(&image, link).map_err(invalid)?;
         let around = match self.around.take() {
             Some(around) => around,
-            None => self.mirrors.survey_without_source(name, moving, self.request.flags & flag::FORCE != 0).await?,
+            None => self
+                .mirrors
+                .survey_without_source(name, moving, self.request.flags & flag::FORCE != 0)
+                .await
+                .map_err(invalid)?,
         };
         let (application, advice) = moving.decide(&image, (name, link), &around);
         self.messages.extend(advice);
@@ -380,7 +384,7 @@ impl Promotion<'_> {
     /// Returns the ends here, once all partitions have a leader that knows its high watermark.
     async fn give_up_source(&mut self) -> Result<Ends, CommandError> {
         if let Some(moving) = self.with_groups().filter(|moving| !moving.waiting.is_empty()) {
-            let around = self.mirrors.survey_without_source(&self.request.name, moving, true).await?;
+            let around = self.mirrors.survey_without_source(&self.request.name, moving, true).await.map_err(invalid)?;
             self.take_in(&around)?;
             self.around = Some(around);
             self.messages.push("The groups keep the offsets that were last copied, and may repeat records.".to_owned());
@@ -389,7 +393,7 @@ impl Promotion<'_> {
             self.messages.push("The users keep the ACLs and quotas that were last copied; check them.".to_owned());
         }
         if self.with_shared_schemas(&self.pending()?)?.is_some() {
-            self.messages.extend(self.mirrors.prepare_registry().await.err());
+            self.messages.extend(self.mirrors.prepare_registry().await.err().map(Error::into_message));
         }
         loop {
             self.caller.check_waits()?;
@@ -426,7 +430,7 @@ impl Promotion<'_> {
                 "Mirror '{name}' is paused. Resume it, or use --force, which can lose records."
             )));
         }
-        let unreachable = |why: String| invalid(format!("{why}. If the source is gone, use --force."));
+        let unreachable = |why: Error| invalid(format!("{why}. If the source is gone, use --force."));
         let source = Source::new(&mirrors.shard, name, &link).map_err(invalid)?;
         let cluster = source.metadata(Listing::All).await.map_err(unreachable)?;
         if let Some(moving) = &mut self.moving {
@@ -444,7 +448,7 @@ impl Promotion<'_> {
             .await
             .map_err(unreachable)?;
         if self.moving.is_none() && !left.failures.is_empty() {
-            let failures: Vec<String> = left.failures.into_iter().map(String::from).collect();
+            let failures: Vec<String> = left.failures.into_iter().map(Error::into_message).collect();
             return Err(invalid(format!("Not everything is mirrored: {}.", first_few(&failures, "; "))));
         }
         if let Some(why) = left.schemas.as_ref().filter(|_| self.is_strict()) {
@@ -454,7 +458,7 @@ impl Promotion<'_> {
         }
         let must_be_decided = self.is_strict() && self.moving.is_none();
         if must_be_decided {
-            check_decided(&left.undecided)?;
+            check_decided(left.undecided.first())?;
             Move::check_whole(&mirrors.shard.image(), (name, &link)).map_err(invalid)?;
         }
         self.messages.extend(left.into_messages());
@@ -468,7 +472,7 @@ impl Promotion<'_> {
             let notes = match Box::pin(self.try_to_catch_up((&source, &cluster), &topics, &mut quiet)).await {
                 Ok(notes) => notes,
                 Err(why) => {
-                    self.wait(&why, "Nothing was changed.").await?;
+                    self.wait(why.message(), "Nothing was changed.").await?;
                     continue;
                 }
             };
@@ -476,8 +480,9 @@ impl Promotion<'_> {
                 check_groups(&notes)?;
             }
             if must_be_decided {
-                check_decided(&notes)?;
-                Box::pin(mirrors.check_dead_letters((name, &link), (&source, &cluster))).await?;
+                check_decided(notes.iter().find(|note| note.is_undecided()).map(|note| &note.text))?;
+                mirrors.shard.catch_up(SUBMIT_TIMEOUT_MS).await?;
+                Box::pin(mirrors.check_dead_letters((name, &link), (&source, &cluster))).await.map_err(invalid)?;
             }
             // A topic that the groups use may have stopped meanwhile, or be new to them, as in the settings that were just copied.
             if let Some(around) = self.with_groups().and(self.around.clone()) {
@@ -491,7 +496,7 @@ impl Promotion<'_> {
                 if self.is_strict()
                     && let Err(why) = Box::pin(mirrors.check_schemas_arrived(&source, &link.source_cluster_id)).await
                 {
-                    self.wait(&why, "Nothing was changed.").await?;
+                    self.wait(why.message(), "Nothing was changed.").await?;
                     continue;
                 }
                 Box::pin(mirrors.prepare_registry())
@@ -507,7 +512,7 @@ impl Promotion<'_> {
                      records, because it does not wait for the source."
                 ))
             })?;
-            self.messages.extend(notes);
+            self.messages.extend(notes.into_iter().map(|note| note.text));
             return Ok(quiet.0.ends);
         }
     }
@@ -527,19 +532,19 @@ impl Promotion<'_> {
         Ok(())
     }
 
-    async fn source_ends(&mut self, source: &Source, topics: &Topics) -> Result<Ends, String> {
+    async fn source_ends(&mut self, source: &Source, topics: &Topics) -> Result<Ends, Error> {
         let names: Vec<Arc<str>> = topics.keys().cloned().collect();
         let (cluster, image) = (source.metadata(Listing::Named(&names)).await?, self.mirrors.shard.image());
         for (name, id, topic) in topics.iter().filter_map(|(name, id)| Some((name, id, cluster.topics.get(&**name)?))) {
             if image.mirrors.topic(*id).is_some_and(|mirrored| topic.replaces(mirrored.source_id)) {
-                return Err(format!("{name}: {CREATED_AGAIN}"));
+                return Err(failure!("{name}: {CREATED_AGAIN}"));
             }
             self.epochs.insert(*id, LeaderEpoch(topic.leaders.iter().map(|leader| leader.epoch).max().unwrap_or(0)));
         }
         source.ends(&cluster, &names).await
     }
 
-    async fn position(&mut self, (source, cluster): (&Source, &Cluster), topics: &Topics) -> Result<Position, String> {
+    async fn position(&mut self, (source, cluster): (&Source, &Cluster), topics: &Topics) -> Result<Position, Error> {
         let mut groups = Vec::new();
         if let Some(moving) = self.with_groups() {
             let (mut around, _) = source.survey(cluster, Wanted { named: &moving.named.groups, others: false }).await?;
@@ -555,7 +560,7 @@ impl Promotion<'_> {
         (source, cluster): (&Source, &Cluster),
         topics: &Topics,
         quiet: &mut (Position, Monotonic),
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<Note>, Error> {
         let runtime = &self.mirrors.shard.runtime;
         let position = self.position((source, cluster), topics).await?;
         let why = position.why_not(&quiet.0);
@@ -569,10 +574,10 @@ impl Promotion<'_> {
         if let Some(why) =
             rows.iter().find_map(|row| obstacle(row, quiet.0.ends.get(row.name.as_str()).map_or(&[], Vec::as_slice)))
         {
-            return Err(why);
+            return Err(why.into());
         }
         let notes = self.copy_last_offsets((source, cluster), topics, &quiet.0.ends).await;
-        let notes = notes.map_err(|why| format!("group offsets: {why}"))?;
+        let notes = notes.map_err(|why| why.about("group offsets"))?;
         let position = self.position((source, cluster), topics).await?;
         if position != quiet.0 {
             return Err(position.why_not(&quiet.0));
@@ -585,11 +590,11 @@ impl Promotion<'_> {
         (source, cluster): (&Source, &Cluster),
         topics: &Topics,
         ends: &Ends,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<Note>, Error> {
         let (name, image) = (self.request.name.clone(), self.mirrors.shard.image());
         let Some(moving) = &self.moving else {
             let request = AlterMirrorRequest { action: Action::CopyOffsets as i8, name, ..Default::default() };
-            return self.mirrors.commit_on_all_brokers(&request).await;
+            return self.mirrors.copy_on_all_brokers(&request).await;
         };
         let link = find_link(&image, &name).map_err(|error| error.message)?;
         if !link.extras.groups {
@@ -643,7 +648,7 @@ impl Promotion<'_> {
                     "The topics no longer follow the source, but are still read-only: {why}. Run the command again."
                 )));
             }
-            self.messages.push(why);
+            self.messages.push(why.into_message());
         }
         let epochs = topics.values().map(|id| (*id, self.epochs.get(id).copied().unwrap_or_default())).collect();
         let (ends_link, now_ms) = (self.moving.is_none(), shard.runtime.wall_ms());

@@ -4,11 +4,11 @@
 use super::Mirrors;
 use super::commands::SUBMIT_TIMEOUT_MS;
 use super::create_change_delete::invalid;
-use super::group_remarks::NoteKind;
+use super::group_remarks::{Note, NoteKind};
 use super::offsets_state::Group;
 use super::promotion::{check_decided, check_groups, read_move};
 use super::source_client::{Listing, Source};
-use super::source_error::{SourceError, check, is_passing};
+use super::source_error::check;
 use super::source_survey::Wanted;
 use crate::application::{Move, Surroundings};
 use crate::first_few;
@@ -19,6 +19,7 @@ use crate::topic_selection::{Selection, Surveyor};
 use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::commands::find_link;
 use coreline_cluster::controller::mirrors::{Link, LinkState};
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::consumer_protocol::assigned_partitions;
@@ -43,46 +44,72 @@ const PRODUCERS_MAX: usize = 20;
 const COORDINATORS_WITHIN: Duration = Duration::from_secs(15);
 const RETRY: Duration = Duration::from_millis(500);
 
+/// One attempt at a preview.
+#[derive(Default)]
+struct Attempt {
+    preview: Preview,
+    /// True if a transient error has kept something from being checked.
+    has_transient_gap: bool,
+    /// True if a transient error has ended the attempt.
+    has_transient_refusal: bool,
+}
+
+impl Attempt {
+    fn note_unchecked(&mut self, what: &str, why: &Error) {
+        self.has_transient_gap |= why.is_transient();
+        self.preview.not_checked.insert(format!("{what}; {why}"));
+    }
+
+    /// Returns the response for an error that ends the attempt.
+    fn refuse(&mut self, why: Error) -> CommandError {
+        self.has_transient_refusal = why.is_transient();
+        invalid(why)
+    }
+}
+
 impl Mirrors {
     pub(crate) async fn preview(self: &Rc<Self>, request: &AlterMirrorRequest) -> Result<Preview, CommandError> {
         let until = self.shard.runtime.now().plus(COORDINATORS_WITHIN);
         loop {
-            let result = Box::pin(self.try_preview(request)).await;
-            let may_pass = match &result {
-                Ok(preview) => preview.not_checked.iter().any(|what| is_passing(what)),
-                Err(error) => is_passing(&error.message),
-            };
+            let mut attempt = Attempt::default();
+            let result = Box::pin(self.try_preview(request, &mut attempt)).await;
+            let may_pass = if result.is_ok() { attempt.has_transient_gap } else { attempt.has_transient_refusal };
             if !may_pass || self.shard.runtime.now() >= until || self.shard.shutdown.is_requested() {
-                return result;
+                return result.map(|()| attempt.preview);
             }
             self.shard.runtime.sleep(RETRY).await;
         }
     }
 
-    async fn try_preview(self: &Rc<Self>, request: &AlterMirrorRequest) -> Result<Preview, CommandError> {
+    async fn try_preview(
+        self: &Rc<Self>,
+        request: &AlterMirrorRequest,
+        attempt: &mut Attempt,
+    ) -> Result<(), CommandError> {
         self.shard.catch_up(SUBMIT_TIMEOUT_MS).await?;
         let (name, image) = (request.name.as_str(), self.shard.image());
         let (link, mut moving) = (find_link(&image, name)?, read_move(&image, request)?);
-        let (is_forced, mut preview) = (request.flags & flag::FORCE != 0, Preview::default());
+        let is_forced = request.flags & flag::FORCE != 0;
         let is_strict = request.flags & (flag::IGNORE_WARNINGS | flag::FORCE) == 0;
         let waiting = moving.as_ref().map(|moving| moving.waiting.clone()).unwrap_or_default();
         let (mut seen, mut share_groups) = (None, BTreeSet::new());
         if !is_forced && link.state == LinkState::Active {
-            match Box::pin(self.look_at_groups((name, link), &waiting, &mut preview)).await {
+            match Box::pin(self.look_at_groups((name, link), &waiting, attempt)).await {
                 Ok((found, ids)) => (seen, share_groups) = (Some(found), ids),
                 Err(why) if !waiting.is_empty() => {
-                    return Err(invalid(format!("{why}. If the source is gone, use --force.")));
+                    let why = why.reworded(|why| format!("{why}. If the source is gone, use --force."));
+                    return Err(attempt.refuse(why));
                 }
-                Err(why) => drop(preview.not_checked.insert(format!("who uses the topics at the source; {why}"))),
+                Err(why) => attempt.note_unchecked("who uses the topics at the source", &why),
             }
         }
         if let Some(moving) = &mut moving {
             let mut around = match &seen {
                 Some((source, _, around)) => {
-                    self.find_own_topics(name, source, moving).await.map_err(invalid)?;
+                    self.find_own_topics(name, source, moving).await.map_err(|why| attempt.refuse(why))?;
                     around.clone()
                 }
-                None => self.survey_without_source(name, moving, is_forced).await?,
+                None => self.survey_without_source(name, moving, is_forced).await.map_err(|why| attempt.refuse(why))?,
             };
             moving.check(&image, name, &around, is_strict).map_err(invalid)?;
             moving.check_names(&image, link).map_err(invalid)?;
@@ -94,38 +121,42 @@ impl Mirrors {
                 around.ends = ends.into_iter().map(|(topic, ends)| (topic.to_string(), ends)).collect();
             }
             if !is_forced {
-                let notes = Box::pin(self.try_last_copy(name, &waiting, &around, &mut preview)).await;
+                let notes = Box::pin(self.try_last_copy(name, &waiting, &around, attempt)).await;
                 if is_strict {
                     check_groups(&notes)?;
                 }
             }
             let (application, advice) = moving.decide(&image, (name, link), &around);
-            preview.application = Some(application);
-            preview.advice.extend(advice);
+            attempt.preview.application = Some(application);
+            attempt.preview.advice.extend(advice);
         } else if link.extras.groups {
-            Box::pin(self.try_last_copy(name, &share_groups, &Surroundings::default(), &mut preview)).await;
+            Box::pin(self.try_last_copy(name, &share_groups, &Surroundings::default(), attempt)).await;
         }
-        let Some((source, cluster, around)) = seen else { return Ok(preview) };
+        let Some((source, cluster, around)) = seen else { return Ok(()) };
         if moving.is_none() {
             let survey = Surveyor::default().survey(&image, name, &Selection::of(link).map_err(invalid)?, &cluster);
-            let refused = Box::pin(self.uncreatable(link, &source, &survey.changed)).await.map_err(invalid)?;
+            let refused = Box::pin(self.uncreatable(link, &source, &survey.changed)).await;
+            let refused = refused.map_err(|why| attempt.refuse(why))?;
             if !refused.is_empty() {
                 return Err(invalid(format!("Not everything is mirrored: {}.", first_few(&refused, "; "))));
             }
         }
         if is_strict && moving.is_none() {
-            check_decided(&Box::pin(self.find_undecided(link, (&source, &cluster))).await.map_err(invalid)?)?;
+            let undecided = Box::pin(self.find_undecided(link, (&source, &cluster))).await;
+            check_decided(undecided.map_err(|why| attempt.refuse(why))?.first())?;
             Move::check_whole(&image, (name, link)).map_err(invalid)?;
-            Box::pin(self.check_dead_letters((name, link), (&source, &cluster))).await?;
+            self.shard.catch_up(SUBMIT_TIMEOUT_MS).await?;
+            let checked = Box::pin(self.check_dead_letters((name, link), (&source, &cluster))).await;
+            checked.map_err(|why| attempt.refuse(why))?;
         }
         let read_only = image.mirrors.topics_of(name).filter(|(id, _)| image.mirrors.read_only(*id).is_some());
         let all = || read_only.filter_map(|(id, _)| Some(image.topic_by_id(id)?.name.to_string())).collect();
         let mut topics: BTreeSet<String> = moving.as_ref().map_or_else(all, |moving| moving.named.topics.clone());
-        preview.readers.retain(|reader| waiting.contains(&reader.group) || !reader.topics.is_disjoint(&topics));
-        self.advise_on_client_ids(moving.as_ref(), &mut preview);
+        attempt.preview.readers.retain(|reader| waiting.contains(&reader.group) || !reader.topics.is_disjoint(&topics));
+        self.advise_on_client_ids(moving.as_ref(), &mut attempt.preview);
         topics.extend(around.read_by(&waiting));
-        Box::pin(self.look_at_writers((&source, &cluster), &topics, &mut preview)).await;
-        Ok(preview)
+        Box::pin(self.look_at_writers((&source, &cluster), &topics, attempt)).await;
+        Ok(())
     }
 
     /// Returns the notes that the last copy of the offsets of some groups would have, and adds its advice to a preview.
@@ -134,15 +165,16 @@ impl Mirrors {
         name: &str,
         groups: &BTreeSet<String>,
         around: &Surroundings,
-        preview: &mut Preview,
-    ) -> Vec<String> {
+        attempt: &mut Attempt,
+    ) -> Vec<Note> {
         let last =
             LastCopy { groups: groups.clone(), required: groups.clone(), is_dry_run: true, ..LastCopy::default() };
         let notes = self.copy_for_move(name, last, around).await.unwrap_or_else(|why| {
-            preview.not_checked.insert(format!("whether the groups were used here; {why}"));
+            attempt.note_unchecked("whether the groups were used here", &why);
             Vec::new()
         });
-        preview.advice.extend(notes.iter().filter(|note| NoteKind::of(note) == NoteKind::NoStart).cloned());
+        let unstarted = notes.iter().filter(|note| note.kind == NoteKind::NoStart);
+        attempt.preview.advice.extend(unstarted.map(|note| note.text.clone()));
         notes
     }
 
@@ -151,19 +183,21 @@ impl Mirrors {
         &self,
         (name, link): (&str, &Link),
         named: &BTreeSet<String>,
-        preview: &mut Preview,
-    ) -> Result<((Source, Cluster, Surroundings), BTreeSet<String>), String> {
+        attempt: &mut Attempt,
+    ) -> Result<((Source, Cluster, Surroundings), BTreeSet<String>), Error> {
         let source = Source::new(&self.shard, name, link)?;
         let cluster = source.metadata(Listing::All).await?;
         let (mut around, groups) = source.survey(&cluster, Wanted { named, others: true }).await?;
-        preview.not_checked.extend(groups.failure.map(|why| format!("some groups; {why}")));
+        if let Some(why) = &groups.failure {
+            attempt.note_unchecked("some groups", why);
+        }
         let described = stream::iter(&groups.listed).map(async |(group, (broker, is_active))| {
             let mut reader = Reader { group: group.id.to_string(), is_active: *is_active, ..Reader::default() };
             let failure = if *is_active { source.add_members(group, *broker, &mut reader).await.err() } else { None };
-            (reader, failure.map(String::from))
+            (reader, failure)
         });
         let described: Vec<_> = described.buffered(GROUPS_AT_ONCE).collect().await;
-        let mut failures: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        let mut failures: BTreeMap<String, (Error, Vec<String>)> = BTreeMap::new();
         for (mut reader, failure) in described {
             let facts = around.groups.entry(reader.group.clone()).or_default();
             for topic in &reader.topics {
@@ -171,13 +205,14 @@ impl Mirrors {
             }
             reader.topics = facts.offsets.keys().cloned().collect();
             if let Some(why) = facts.failure.clone().or(failure) {
-                failures.entry(why).or_default().push(reader.group.clone());
+                let (_, ids) = failures.entry(why.to_string()).or_insert((why, Vec::new()));
+                ids.push(reader.group.clone());
             }
-            preview.readers.push(reader);
+            attempt.preview.readers.push(reader);
         }
-        preview
-            .not_checked
-            .extend(failures.iter().map(|(why, ids)| format!("the groups {}; {why}", first_few(ids, ", "))));
+        for (why, ids) in failures.values() {
+            attempt.note_unchecked(&format!("the groups {}", first_few(ids, ", ")), why);
+        }
         let share_groups = groups.listed.keys().filter(|group| group.is_share).map(|group| group.id.to_string());
         Ok(((source, cluster, around), share_groups.collect()))
     }
@@ -205,7 +240,7 @@ impl Mirrors {
         &self,
         (source, cluster): (&Source, &Cluster),
         topics: &BTreeSet<String>,
-        preview: &mut Preview,
+        attempt: &mut Attempt,
     ) {
         let names: Vec<Arc<str>> = topics.iter().map(|topic| topic.as_str().into()).collect();
         if names.is_empty() {
@@ -214,16 +249,17 @@ impl Mirrors {
         let growth = async {
             let before = source.ends(cluster, &names).await?;
             self.shard.runtime.sleep(WATCH).await;
-            Ok::<_, String>((before, source.ends(cluster, &names).await?))
+            Ok::<_, Error>((before, source.ends(cluster, &names).await?))
         };
         let (before, after) = growth.await.unwrap_or_else(|why| {
-            preview.not_checked.insert(format!("whether the topics grow; {why}"));
+            attempt.note_unchecked("whether the topics grow", &why);
             Default::default()
         });
         let mut producers = BTreeMap::new();
         for broker in cluster.brokers.keys() {
-            let failure = source.add_producers(cluster, *broker, topics, &mut producers).await.err();
-            preview.not_checked.extend(failure.map(|why| format!("the producers; {why}")));
+            if let Err(why) = source.add_producers(cluster, *broker, topics, &mut producers).await {
+                attempt.note_unchecked("the producers", &why);
+            }
         }
         for name in &names {
             let ends = after.get(name).into_iter().flatten().zip(before.get(name).into_iter().flatten());
@@ -232,19 +268,20 @@ impl Mirrors {
             producers.sort_by_key(|producer| Reverse((producer.has_open_transaction, producer.last_timestamp_ms)));
             producers.truncate(PRODUCERS_MAX);
             if new_offsets > 0 || !producers.is_empty() {
-                preview.writers.push(Writers { topic: name.to_string(), new_offsets, producers });
+                attempt.preview.writers.push(Writers { topic: name.to_string(), new_offsets, producers });
             }
         }
         for broker in cluster.brokers.keys() {
-            let failure = source.add_transactional_ids(*broker, &mut preview.writers).await.err();
-            preview.not_checked.extend(failure.map(|why| format!("the transactional ids; {why}")));
+            if let Err(why) = source.add_transactional_ids(*broker, &mut attempt.preview.writers).await {
+                attempt.note_unchecked("the transactional ids", &why);
+            }
         }
     }
 }
 
 impl Source {
     /// Adds the members of a group, and the topics that are assigned to them. Each type of group has an API of its own.
-    async fn add_members(&self, group: &Group, broker: i32, reader: &mut Reader) -> Result<(), SourceError> {
+    async fn add_members(&self, group: &Group, broker: i32, reader: &mut Reader) -> Result<(), Error> {
         let ids = || vec![GroupId(text(&group.id))];
         let mut add = |client_id: &str, host: &str, topics: &mut dyn Iterator<Item = String>| {
             reader
@@ -314,7 +351,7 @@ impl Source {
         broker: i32,
         topics: &BTreeSet<String>,
         producers: &mut BTreeMap<String, BTreeMap<i64, Producer>>,
-    ) -> Result<(), SourceError> {
+    ) -> Result<(), Error> {
         let led = topics.iter().filter_map(|name| {
             let leaders = (0..).zip(&cluster.topics.get(name)?.leaders);
             let indexes: Vec<i32> =
@@ -343,7 +380,7 @@ impl Source {
     }
 
     /// Gives the producers the transactional ids that one broker coordinates.
-    async fn add_transactional_ids(&self, broker: i32, writers: &mut [Writers]) -> Result<(), SourceError> {
+    async fn add_transactional_ids(&self, broker: i32, writers: &mut [Writers]) -> Result<(), Error> {
         let ids: BTreeSet<i64> = writers.iter().flat_map(|topic| &topic.producers).map(|p| p.producer_id).collect();
         if ids.is_empty() {
             return Ok(());

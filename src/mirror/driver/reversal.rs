@@ -5,7 +5,6 @@ use super::Mirrors;
 use super::commands::{SUBMIT_TIMEOUT_MS, submit};
 use super::create_change_delete::{Caller, invalid};
 use super::source_client::Source;
-use super::source_error::SourceError;
 use crate::copied_acls_and_quotas::Copies;
 use crate::group_offset_ownership::Handover;
 use crate::topic_selection::Selection;
@@ -13,6 +12,7 @@ use crate::{first_few, reversal};
 use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::commands::{MirrorCommand, check_new_link, ended_moves};
 use coreline_cluster::controller::mirrors::TopicState;
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, Appended, DescribeMirrorResponse};
 use std::rc::Rc;
@@ -32,7 +32,7 @@ impl Mirrors {
     }
 
     /// Asks the source of a reversed link what had moved there. Other links have no use for it.
-    pub(super) async fn handover(&self, name: &str, source: &Source) -> Result<Handover, SourceError> {
+    pub(super) async fn handover(&self, name: &str, source: &Source) -> Result<Handover, Error> {
         let image = self.shard.image();
         let reversed = image.mirrors.topics_of(name).filter(|(_, topic)| !topic.rewinds.is_empty());
         let topics: Vec<&str> = reversed.filter_map(|(id, _)| Some(&*image.topic_by_id(id)?.name)).take(10).collect();
@@ -63,7 +63,7 @@ impl Mirrors {
                 return Err(CommandError::new(ErrorCode::RequestTimedOut, message));
             }
             shard.runtime.sleep(POLL).await;
-            obstacle = self.end_rewinds(name).await.err();
+            obstacle = self.end_rewinds(name).await.err().map(Error::into_message);
         }
         let (image, mut count) = (shard.image(), 0);
         for (id, topic) in image.mirrors.topics_of(name).filter(|(_, t)| !t.rewinds.is_empty()) {
@@ -120,7 +120,7 @@ impl Mirrors {
     }
 
     /// Rewinds the group offsets of the topics whose partitions are all rewound, and lets these topics follow the source.
-    pub(super) async fn end_rewinds(self: &Rc<Self>, name: &str) -> Result<(), String> {
+    pub(super) async fn end_rewinds(self: &Rc<Self>, name: &str) -> Result<(), Error> {
         let (image, mut ids, mut topics) = (self.shard.image(), Vec::new(), Vec::new());
         for (id, topic) in image.mirrors.topics_of(name).filter(|(_, topic)| topic.state == TopicState::Rewinding) {
             if topic.rewinds.iter().all(|rewind| rewind.is_done) {
@@ -132,7 +132,7 @@ impl Mirrors {
         if !topics.is_empty() {
             let (action, name) = (Action::RewindOffsets as i8, name.to_owned());
             let request = AlterMirrorRequest { action, name, topics, ..Default::default() };
-            self.commit_on_all_brokers(&request).await.map_err(|why| format!("cannot rewind group offsets: {why}"))?;
+            self.commit_on_all_brokers(&request).await.map_err(|why| why.about("cannot rewind group offsets"))?;
         }
         if !ids.is_empty() {
             submit(&self.shard, name, MirrorCommand::EndRewind(ids)).await.map_err(|error| error.message)?;

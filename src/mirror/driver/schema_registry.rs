@@ -3,7 +3,6 @@
 use super::Mirrors;
 use super::commands::submit;
 use super::source_client::{Listing, Source};
-use super::source_error::SourceError;
 use crate::shared_schemas::{IDS_DIFFER, lost_changes, outlasts_mirror};
 use crate::source_response_parsing::Cluster;
 use coreline_cluster::controller::CommandError;
@@ -11,6 +10,7 @@ use coreline_cluster::controller::commands::MirrorCommand;
 use coreline_cluster::controller::mirrors::schemas::{local_logs, own_log};
 use coreline_formats::ids::LeaderEpoch;
 use coreline_formats::log::schema_ids::{SubjectMove, TOPIC, is_registry_topic};
+use coreline_formats::{Error, failure};
 use futures_util::future::{Either, select};
 use std::pin::pin;
 use std::rc::Rc;
@@ -22,7 +22,7 @@ const KEPT_WITHIN: Duration = Duration::from_secs(30);
 
 impl Mirrors {
     /// Returns true if the source's `_schemas` is a copy of the one here, and has no records of its own.
-    pub(super) async fn has_copy_of_schemas(&self, source: &Source, cluster: &Cluster) -> Result<bool, SourceError> {
+    pub(super) async fn has_copy_of_schemas(&self, source: &Source, cluster: &Cluster) -> Result<bool, Error> {
         let image = self.shard.image();
         let Some((here, there)) = image.topic(TOPIC).zip(cluster.topics.get(TOPIC)) else { return Ok(false) };
         let origins = source.origins(&image.cluster_id, &[TOPIC]).await?.unwrap_or_default().origins;
@@ -56,7 +56,7 @@ impl Mirrors {
     }
 
     /// Checks that the mirrors of a source have copied what the topics of its registry have now.
-    pub(super) async fn check_schemas_arrived(self: &Rc<Self>, source: &Source, id: &str) -> Result<(), String> {
+    pub(super) async fn check_schemas_arrived(self: &Rc<Self>, source: &Source, id: &str) -> Result<(), Error> {
         let image = self.shard.image();
         for (link, _) in image.mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == id) {
             let copied = image.mirrors.topics_of(link).filter(|(id, _)| image.mirrors.read_only(*id).is_some());
@@ -70,7 +70,7 @@ impl Mirrors {
                 let Some(ends) = ends.get(row.name.as_str()) else { continue };
                 if row.state == "stopped" || row.partitions.iter().zip(ends).any(|(here, end)| here.last_stable < *end)
                 {
-                    return Err(format!(
+                    return Err(failure!(
                         "{} lacks schemas of the source; see `coreline mirror describe {link}`, or use --ignore-warnings",
                         row.name
                     ));
@@ -101,32 +101,33 @@ impl Mirrors {
 
     /// Creates the local log, so that new ids come from this cluster's range, and shows that the registry can write it. No subject
     /// changes, so this can precede a step that may still be refused.
-    pub(super) async fn prepare_registry(&self) -> Result<(), String> {
+    pub(super) async fn prepare_registry(&self) -> Result<(), Error> {
         let prepared = self.tell_registry(SubjectMove::Keep(Arc::default())).await;
-        prepared.map_err(|why| format!("the schema registry cannot write its local log: {why}"))
+        prepared.map_err(|why| why.about("the schema registry cannot write its local log"))
     }
 
     /// Makes the subjects of some topics this cluster's own. Only a promotion that cannot be cancelled any more may do that.
-    pub(super) async fn keep_subjects(&self, topics: Vec<String>) -> Result<(), String> {
+    pub(super) async fn keep_subjects(&self, topics: Vec<String>) -> Result<(), Error> {
         let kept = self.tell_registry(SubjectMove::Keep(topics.into())).await;
-        kept.map_err(|why| format!("cannot keep the schemas of the topics: {why}"))
+        kept.map_err(|why| why.about("cannot keep the schemas of the topics"))
     }
 
     /// Lets the subjects of some topics follow the source again.
-    pub(super) async fn release_subjects(&self, topics: &[&String]) -> Result<(), String> {
+    pub(super) async fn release_subjects(&self, topics: &[&String]) -> Result<(), Error> {
         if topics.is_empty() || own_log(&self.shard.image()).is_none() {
             return Ok(());
         }
         self.tell_registry(SubjectMove::Release(topics.iter().copied().cloned().collect())).await.map_err(|why| {
-            format!("The subjects of the topics may not follow the source again: {why}. Compare them before the next promotion.")
+            why.about("The subjects of the topics may not follow the source again")
+                .reworded(|why| format!("{why}. Compare them before the next promotion."))
         })
     }
 
-    async fn tell_registry(&self, change: SubjectMove) -> Result<(), String> {
+    async fn tell_registry(&self, change: SubjectMove) -> Result<(), Error> {
         let schemas = self.shard.store.schemas();
         match select(pin!(schemas.move_subjects(change)), pin!(self.shard.runtime.sleep(KEPT_WITHIN))).await {
             Either::Left((kept, _)) => kept,
-            Either::Right(_) => Err("the schema registry does not respond".to_owned()),
+            Either::Right(_) => Err("the schema registry does not respond".into()),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 mod missing_apis;
 
-use super::source_error::{CallError, SourceError, check};
+use super::source_error::{check, is_unsupported};
 use crate::access;
 use crate::fetch_session::Key;
 use crate::source_response_parsing::{Cluster, Settings, cluster_id_of, read_acls, read_quotas};
@@ -16,7 +16,8 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::mirror::{DescribeMirrorRequest, DescribeMirrorResponse};
-use coreline_formats::protocol::source_versions::SourceVersions;
+use coreline_formats::protocol::source_versions::{MissingApi, SourceVersions};
+use coreline_formats::{Error, ErrorKind, failure};
 use coreline_node::Shard;
 use coreline_node::peers::{Connection, Peers};
 use coreline_security::settings::{AllowedPaths, ClientSecurity};
@@ -72,15 +73,25 @@ pub(super) struct Source {
     /// Those of the broker that has last sent metadata. Requests go by the versions of their own connection.
     versions: RefCell<Rc<SourceVersions>>,
     /// Why this broker cannot use the settings of the link. It has no address then, and every request fails.
-    pub(super) unusable: Option<String>,
+    pub(super) unusable: Option<Error>,
 }
 
-fn failed(to: &Endpoint, error: impl Display) -> CallError {
-    CallError::Failed(format!("the request to the source at {to} failed: {error}"))
+fn failed(to: &Endpoint, error: impl Display) -> Error {
+    failure!("the request to the source at {to} failed: {error}")
 }
 
-fn cannot_reach(error: impl Display) -> String {
-    format!("cannot reach the source: {error}")
+fn unsupported(missing: MissingApi) -> Error {
+    Error::new(ErrorKind::Unsupported, missing.to_string())
+}
+
+/// Lets a missing API count as any other failure, which neither [blocks](super::source_error::needs_operator) a job at once nor
+/// leaves a group out.
+fn without_kind(error: Error) -> Error {
+    error.into_message().into()
+}
+
+fn cannot_reach(error: impl Display) -> Error {
+    failure!("cannot reach the source: {error}")
 }
 
 fn all_settings_of(topic: &str) -> DescribeConfigsResource {
@@ -113,7 +124,7 @@ fn metadata_request(listing: Listing<'_>, version: i16) -> MetadataRequest {
 }
 
 /// The Kerberos library takes its keytab and its tickets from the environment of the process, whatever the settings name.
-fn check_kerberos(security: &ClientSecurity, allowed: Option<&AllowedPaths>) -> Result<(), String> {
+fn check_kerberos(security: &ClientSecurity, allowed: Option<&AllowedPaths>) -> Result<(), Error> {
     let kerberos = security.login.as_ref().and_then(|login| login.kerberos.as_ref());
     if let (Some(_), Some(allowed), Ok(keytab)) = (kerberos, allowed, std::env::var("KRB5_CLIENT_KTNAME")) {
         let keytab = Path::new(keytab.trim_start_matches("FILE:"));
@@ -121,7 +132,7 @@ fn check_kerberos(security: &ClientSecurity, allowed: Option<&AllowedPaths>) -> 
     }
     for (name, file) in kerberos.iter().flat_map(|kerberos| kerberos.environment()) {
         if !std::env::var(name).is_ok_and(|set| set.trim_start_matches("FILE:") == file.trim_start_matches("FILE:")) {
-            return Err(format!(
+            return Err(failure!(
                 "sasl.jaas.config of the source: start every broker with {name} set to the file that it names"
             ));
         }
@@ -130,7 +141,7 @@ fn check_kerberos(security: &ClientSecurity, allowed: Option<&AllowedPaths>) -> 
 }
 
 /// Returns the addresses and the security settings of a source, if this node can and may use them.
-fn usable_settings(config: &BrokerConfig, stored: &SourceAccess) -> Result<(Vec<Endpoint>, ClientSecurity), String> {
+fn usable_settings(config: &BrokerConfig, stored: &SourceAccess) -> Result<(Vec<Endpoint>, ClientSecurity), Error> {
     let (bootstrap, mut security) = access::read(&access::decrypt(stored, &config.credential_keys)?)?;
     let allowed = config.mirror_paths();
     if let Some(allowed) = &allowed {
@@ -141,7 +152,7 @@ fn usable_settings(config: &BrokerConfig, stored: &SourceAccess) -> Result<(Vec<
 }
 
 impl Source {
-    pub(super) fn new(shard: &Shard, name: &str, link: &Link) -> Result<Self, String> {
+    pub(super) fn new(shard: &Shard, name: &str, link: &Link) -> Result<Self, Error> {
         let mut source = Self::even_if_unusable(shard, name, link);
         source.unusable.take().map_or(Ok(source), Err)
     }
@@ -182,51 +193,51 @@ impl Source {
         self.peers.as_ref().ok_or("this cluster is a rehearsal, which contacts no other cluster")
     }
 
-    fn address(&self, broker: i32) -> Result<Endpoint, String> {
-        self.brokers.borrow().get(&broker).cloned().ok_or_else(|| format!("broker {broker} of the source is offline"))
+    fn address(&self, broker: i32) -> Result<Endpoint, Error> {
+        self.brokers.borrow().get(&broker).cloned().ok_or_else(|| failure!("broker {broker} of the source is offline"))
     }
 
     /// Opens a connection for one fetcher.
-    pub(super) async fn open(&self, broker: i32) -> Result<Connection, String> {
+    pub(super) async fn open(&self, broker: i32) -> Result<Connection, Error> {
         let to = self.address(broker)?;
         self.peers().map_err(cannot_reach)?.open(&to, TIMEOUT).await.map_err(cannot_reach)
     }
 
     /// Sends a request in the highest version that a broker has. It must not set fields that older versions lack.
-    pub(super) async fn call<Q: Request>(&self, broker: i32, request: &Q) -> Result<Q::Response, String> {
-        Ok(self.try_call(broker, request).await?)
+    pub(super) async fn call<Q: Request>(&self, broker: i32, request: &Q) -> Result<Q::Response, Error> {
+        self.try_call(broker, request).await.map_err(without_kind)
     }
 
-    /// As [`Self::call`], for a caller that can do without the API.
-    pub(super) async fn try_call<Q: Request>(&self, broker: i32, request: &Q) -> Result<Q::Response, CallError> {
-        self.call_at(&self.address(broker).map_err(CallError::Failed)?, request).await
+    /// As [`Self::call`], but if the broker lacks the API, the error is of the kind `Unsupported`.
+    pub(super) async fn try_call<Q: Request>(&self, broker: i32, request: &Q) -> Result<Q::Response, Error> {
+        self.call_at(&self.address(broker)?, request).await
     }
 
-    async fn versions_at(&self, to: &Endpoint) -> Result<Rc<SourceVersions>, CallError> {
+    async fn versions_at(&self, to: &Endpoint) -> Result<Rc<SourceVersions>, Error> {
         let peers = self.peers().map_err(|why| failed(to, why))?;
         peers.source_versions(to, TIMEOUT).await.map_err(|error| failed(to, error))
     }
 
-    async fn call_at<Q: Request>(&self, to: &Endpoint, request: &Q) -> Result<Q::Response, CallError> {
-        let version = self.versions_at(to).await?.choose(Q::KEY).map_err(CallError::Missing)?;
+    async fn call_at<Q: Request>(&self, to: &Endpoint, request: &Q) -> Result<Q::Response, Error> {
+        let version = self.versions_at(to).await?.choose(Q::KEY).map_err(unsupported)?;
         let peers = self.peers().map_err(|why| failed(to, why))?;
         peers.call(to, version, request, TIMEOUT).await.map_err(|error| failed(to, error))
     }
 
     /// As [`Self::call`], to any broker.
-    pub(super) async fn call_any<Q: Request>(&self, request: &Q) -> Result<Q::Response, String> {
-        Ok(self.try_call_any(request).await?)
+    pub(super) async fn call_any<Q: Request>(&self, request: &Q) -> Result<Q::Response, Error> {
+        self.try_call_any(request).await.map_err(without_kind)
     }
 
     /// As [`Self::try_call`], to any broker.
-    pub(super) async fn try_call_any<Q: Request>(&self, request: &Q) -> Result<Q::Response, CallError> {
+    pub(super) async fn try_call_any<Q: Request>(&self, request: &Q) -> Result<Q::Response, Error> {
         self.at_any(async |to| self.call_at(to, request).await).await
     }
 
     /// Tries some brokers in turn. During an upgrade, the next one may have an API that the first one lacks.
-    async fn at_any<T>(&self, ask: impl AsyncFn(&Endpoint) -> Result<T, CallError>) -> Result<T, CallError> {
+    async fn at_any<T>(&self, ask: impl AsyncFn(&Endpoint) -> Result<T, Error>) -> Result<T, Error> {
         if let Some(why) = &self.unusable {
-            return Err(CallError::Failed(why.clone()));
+            return Err(why.clone());
         }
         let all: Vec<Endpoint> = self.bootstrap.iter().chain(self.brokers.borrow().values()).cloned().collect();
         let mut failure = None;
@@ -234,7 +245,7 @@ impl Source {
             match ask(&all[turn % all.len()]).await {
                 Ok(response) => return Ok(response),
                 // What a broker has said counts more than the silence of another one.
-                Err(missing @ CallError::Missing(_)) => failure = Some(missing),
+                Err(missing) if is_unsupported(&missing) => failure = Some(missing),
                 Err(error) => drop(failure.get_or_insert(error)),
             }
             self.turn.set(turn + 1);
@@ -243,42 +254,38 @@ impl Source {
     }
 
     /// Returns true if a broker can be asked for only those group offsets that no open transaction is about to change.
-    pub(super) async fn has_stable_offsets(&self, broker: i32) -> Result<bool, String> {
+    pub(super) async fn has_stable_offsets(&self, broker: i32) -> Result<bool, Error> {
         let versions = self.versions_at(&self.address(broker)?).await?;
         Ok(versions.choose(OffsetFetchRequest::KEY).is_ok_and(|version| version >= STABLE_OFFSETS_FROM))
     }
 
     /// Returns what one broker knows about some topics.
-    pub(super) async fn metadata_from(&self, broker: i32, names: &[Arc<str>]) -> Result<Cluster, String> {
-        Ok(self.metadata_at(&self.address(broker)?, Listing::Named(names)).await?.0)
+    pub(super) async fn metadata_from(&self, broker: i32, names: &[Arc<str>]) -> Result<Cluster, Error> {
+        Ok(self.metadata_at(&self.address(broker)?, Listing::Named(names)).await.map_err(without_kind)?.0)
     }
 
     /// A broker from which no records can be copied does not count.
-    async fn metadata_at(
-        &self,
-        to: &Endpoint,
-        listing: Listing<'_>,
-    ) -> Result<(Cluster, Rc<SourceVersions>), CallError> {
+    async fn metadata_at(&self, to: &Endpoint, listing: Listing<'_>) -> Result<(Cluster, Rc<SourceVersions>), Error> {
         let versions = self.versions_at(to).await?;
-        let choose = |api: ApiKey| versions.choose(api as i16).map_err(CallError::Missing);
+        let choose = |api: ApiKey| versions.choose(api as i16).map_err(unsupported);
         let version = choose(ApiKey::Fetch).and(choose(ApiKey::ListOffsets)).and(choose(ApiKey::Metadata))?;
         let response = self.call_at(to, &metadata_request(listing, version)).await?;
         Ok((Cluster::of(&response), versions))
     }
 
-    pub(super) async fn metadata(&self, listing: Listing<'_>) -> Result<Cluster, String> {
+    pub(super) async fn metadata(&self, listing: Listing<'_>) -> Result<Cluster, Error> {
         let (mut cluster, versions) = match self.at_any(async |to| self.metadata_at(to, listing).await).await {
             Ok(found) => found,
-            Err(CallError::Missing(missing)) => return Err(too_old(&missing)),
-            Err(CallError::Failed(why)) => return Err(why),
+            Err(missing) if is_unsupported(&missing) => return Err(too_old(&missing)),
+            Err(why) => return Err(why),
         };
         cluster.id = cluster_id_of(&cluster.id, &self.cluster_id, &self.access.bootstrap);
         if cluster.brokers.is_empty() || !self.cluster_id.is_empty() && cluster.id != self.cluster_id {
             self.ask_next();
             return Err(if cluster.brokers.is_empty() {
-                "the source has no brokers online".to_owned()
+                "the source has no brokers online".into()
             } else {
-                format!("the address of the source leads to cluster {}, expected {}", cluster.id, self.cluster_id)
+                failure!("the address of the source leads to cluster {}, expected {}", cluster.id, self.cluster_id)
             });
         }
         self.brokers.replace(cluster.brokers.clone());
@@ -297,13 +304,13 @@ impl Source {
         &self,
         cluster_id: &str,
         topics: &[&str],
-    ) -> Result<Option<DescribeMirrorResponse>, SourceError> {
+    ) -> Result<Option<DescribeMirrorResponse>, Error> {
         if self.is_coreline.get().is_none() && !topics.is_empty() {
             let resources = topics.iter().copied().map(all_settings_of).collect();
             let described = match self.try_call_any(&DescribeConfigsRequest::default().with_resources(resources)).await
             {
                 // Coreline has always had it.
-                Err(CallError::Missing(_)) => return Ok(None),
+                Err(error) if is_unsupported(&error) => return Ok(None),
                 response => response?.results,
             };
             let best =
@@ -326,7 +333,7 @@ impl Source {
         broker: i32,
         partitions: &[(Key, i32)],
         timestamp: i64,
-    ) -> Result<BTreeMap<Key, i64>, String> {
+    ) -> Result<BTreeMap<Key, i64>, Error> {
         let topics = partitions.chunk_by(|a, b| a.0.0 == b.0.0).map(|of_topic| {
             let one = |((_, index), epoch): &(Key, i32)| {
                 ListOffsetsPartition::default()
@@ -353,7 +360,7 @@ impl Source {
         &self,
         cluster: &Cluster,
         names: &[Arc<str>],
-    ) -> Result<BTreeMap<Arc<str>, Vec<i64>>, String> {
+    ) -> Result<BTreeMap<Arc<str>, Vec<i64>>, Error> {
         self.offsets_at(cluster, names, LATEST).await
     }
 
@@ -363,12 +370,12 @@ impl Source {
         cluster: &Cluster,
         names: &[Arc<str>],
         timestamp: i64,
-    ) -> Result<BTreeMap<Arc<str>, Vec<i64>>, String> {
+    ) -> Result<BTreeMap<Arc<str>, Vec<i64>>, Error> {
         let keys = |name: &Arc<str>| -> Vec<Key> {
             let count = cluster.topics.get(&**name).map_or(0, |topic| topic.leaders.len());
             (0..).take(count).map(|index| (Arc::clone(name), index)).collect()
         };
-        let missing = |(name, index): &Key| format!("{name}-{index} has no leader at the source");
+        let missing = |(name, index): &Key| failure!("{name}-{index} has no leader at the source");
         let mut by_broker: BTreeMap<i32, Vec<(Key, i32)>> = BTreeMap::new();
         for key in names.iter().flat_map(keys) {
             let leader = cluster.leader(&key.0, key.1).ok_or_else(|| missing(&key))?;
@@ -386,14 +393,11 @@ impl Source {
 
     /// Returns the settings of topics, or why they cannot be read. A source without DescribeConfigs tells none, so none changes.
     /// They include the local retention, for [`set_local_retention`](crate::topic_selection::set_local_retention).
-    pub(super) async fn settings(
-        &self,
-        names: &[&str],
-    ) -> Result<BTreeMap<String, Result<Settings, SourceError>>, String> {
+    pub(super) async fn settings(&self, names: &[&str]) -> Result<BTreeMap<String, Result<Settings, Error>>, Error> {
         let request =
             DescribeConfigsRequest::default().with_resources(names.iter().copied().map(all_settings_of).collect());
         let response = match self.try_call_any(&request).await {
-            Err(CallError::Missing(_)) => {
+            Err(error) if is_unsupported(&error) => {
                 return Ok(names.iter().map(|name| ((*name).to_owned(), Ok(Settings::default()))).collect());
             }
             response => response?,
@@ -413,7 +417,7 @@ impl Source {
     }
 
     /// Returns the ACLs and the quotas, as far as a link copies them. A missing API is an error: an empty list would remove the copies.
-    pub(super) async fn security(&self, extras: Extras) -> Result<SourceSecurity, SourceError> {
+    pub(super) async fn security(&self, extras: Extras) -> Result<SourceSecurity, Error> {
         let mut security = SourceSecurity::default();
         if extras.acls {
             let response = self.try_call_any(&all_acls()).await?;

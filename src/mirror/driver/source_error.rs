@@ -1,107 +1,64 @@
-//! Why a step of a mirror has failed: for a missing permission at the source, or for a reason that may pass.
+//! Turns the error codes of a source and of this cluster's coordinators into errors, and says which of those need an operator.
+//!
+//! A mirror repeats each step that fails. An error is transient here only if it passes within moments, because a coordinator loads
+//! or moves. A broker that does not respond may be gone for good.
 
 use super::stuck_partitions::see_describe;
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::protocol::source_versions::MissingApi;
+use coreline_formats::{Error, ErrorKind};
 use coreline_jobs::Job;
-use std::fmt;
 
 /// Why a pass over all brokers must be repeated.
 pub(super) const COORDINATORS_CHANGED: &str = "the group coordinators of this cluster have just changed";
 
-/// The reason why a step that reads the source has failed. The mirror repeats the step in either case.
-#[derive(Debug)]
-pub(super) struct SourceError {
-    pub(super) why: String,
-    /// True if the mirror lacks a permission or an API at the source, which only an operator can change.
-    pub(super) is_forbidden: bool,
-}
-
-impl SourceError {
-    /// Notes why a job of a mirror does not advance.
-    pub(super) fn report(&self, job: &Job, mirror: &str) {
-        if self.is_forbidden {
-            job.blocked(self, see_describe(mirror));
-        } else {
-            job.waits_for(self, see_describe(mirror));
-        }
-    }
-}
-
-impl fmt::Display for SourceError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.why)
-    }
-}
-
-impl From<String> for SourceError {
-    fn from(why: String) -> Self {
-        Self { why, is_forbidden: false }
-    }
-}
-
-impl From<&str> for SourceError {
-    fn from(why: &str) -> Self {
-        why.to_owned().into()
-    }
-}
-
-impl From<SourceError> for String {
-    fn from(error: SourceError) -> Self {
-        error.why
-    }
-}
-
-/// Why a request to the source has no response.
-#[derive(Debug)]
-pub(super) enum CallError {
-    /// The broker does not have the API, so the request was not sent.
-    Missing(MissingApi),
-    /// Another attempt may succeed.
-    Failed(String),
-}
-
-impl From<CallError> for SourceError {
-    fn from(error: CallError) -> Self {
-        match error {
-            CallError::Missing(missing) => Self { why: missing.to_string(), is_forbidden: true },
-            CallError::Failed(why) => why.into(),
-        }
-    }
-}
-
-impl From<CallError> for String {
-    fn from(error: CallError) -> Self {
-        SourceError::from(error).why
-    }
-}
+/// The codes of a coordinator that loads or moves.
+const TRANSIENT: [ErrorCode; 3] =
+    [ErrorCode::CoordinatorLoadInProgress, ErrorCode::CoordinatorNotAvailable, ErrorCode::NotCoordinator];
+const FORBIDDEN: [ErrorCode; 3] =
+    [ErrorCode::ClusterAuthorizationFailed, ErrorCode::GroupAuthorizationFailed, ErrorCode::TopicAuthorizationFailed];
 
 /// Returns an error for a code of the source, unless that means success.
-pub(super) fn check(what: &str, code: i16) -> Result<(), SourceError> {
-    use ErrorCode::{ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed};
+pub(super) fn check(what: &str, code: i16) -> Result<(), Error> {
     match ErrorCode::from_code(code) {
         Some(ErrorCode::None) => Ok(()),
-        Some(code) => Err(SourceError {
-            why: format!("the source refused {what} with {}", code.name()),
-            is_forbidden: matches!(
-                code,
-                ClusterAuthorizationFailed | GroupAuthorizationFailed | TopicAuthorizationFailed
-            ),
-        }),
-        None => Err(format!("the source refused {what} with error {code}").into()),
+        Some(known) => {
+            let kind = if TRANSIENT.contains(&known) { ErrorKind::Transient } else { ErrorKind::Refused };
+            Err(Error::new(kind, format!("the source refused {what} with {}", known.name())).with_code(code))
+        }
+        None => Err(Error::refused(code, format!("the source refused {what} with error {code}"))),
     }
 }
 
-/// Returns the reason for a code of a coordinator in this cluster.
-pub(super) fn refused_here(code: ErrorCode) -> String {
-    format!("the coordinator in this cluster responded with {}", code.name())
+/// Returns the error for a code of a coordinator in this cluster. It has no code, which would be taken for one of the source.
+pub(super) fn refused_here(code: ErrorCode) -> Error {
+    let kind = if TRANSIENT.contains(&code) { ErrorKind::Transient } else { ErrorKind::Other };
+    Error::new(kind, format!("the coordinator in this cluster responded with {}", code.name()))
 }
 
-/// Returns true if a reason that is worded in this file passes within moments, because a coordinator loads or moves. Brokers send
-/// each other their reasons only as text, also those of other releases.
-pub(super) fn is_passing(why: &str) -> bool {
-    let codes = [ErrorCode::CoordinatorLoadInProgress, ErrorCode::CoordinatorNotAvailable, ErrorCode::NotCoordinator];
-    why.contains(COORDINATORS_CHANGED) || codes.iter().any(|code| why.contains(code.name()))
+/// Restores the kind of an error that another broker of this cluster has sent. AlterMirror carries only its text, also between
+/// releases, so the words of transient errors must not change.
+pub(super) fn from_wire(why: String) -> Error {
+    let is_transient = why.contains(COORDINATORS_CHANGED) || TRANSIENT.iter().any(|code| why.contains(code.name()));
+    if is_transient { Error::transient(why) } else { why.into() }
+}
+
+/// Returns true if the source lacks an API, or this cluster cannot enforce what the source does.
+pub(super) fn is_unsupported(error: &Error) -> bool {
+    error.kind() == ErrorKind::Unsupported
+}
+
+/// Returns true if the mirror lacks a permission or a feature, which only an operator can change.
+pub(super) fn needs_operator(error: &Error) -> bool {
+    is_unsupported(error) || FORBIDDEN.iter().any(|code| error.has_code(*code))
+}
+
+/// Notes why a job of a mirror does not advance.
+pub(super) fn report(error: &Error, job: &Job, mirror: &str) {
+    if needs_operator(error) {
+        job.blocked(error, see_describe(mirror));
+    } else {
+        job.waits_for(error, see_describe(mirror));
+    }
 }
 
 #[cfg(test)]
@@ -111,12 +68,14 @@ mod tests {
     use coreline_jobs::{Jobs, Kind};
 
     #[test]
-    fn only_the_reasons_of_coordinators_that_load_or_move_are_passing() {
+    fn only_the_errors_of_coordinators_that_load_or_move_are_transient_also_at_another_broker() {
         for (code, passes) in [(ErrorCode::NotCoordinator, true), (ErrorCode::GroupAuthorizationFailed, false)] {
-            let of_source = check("OffsetFetch", code.code()).expect_err("an error code");
-            assert_eq!([is_passing(&of_source.why), is_passing(&refused_here(code))], [passes; 2]);
+            for error in [check("OffsetFetch", code.code()).expect_err("an error code"), refused_here(code)] {
+                assert_eq!(error.is_transient(), passes, "{error}");
+                assert_eq!(from_wire(error.about("group g").into_message()).is_transient(), passes);
+            }
         }
-        assert!(is_passing(COORDINATORS_CHANGED));
+        assert!(from_wire(COORDINATORS_CHANGED.to_owned()).is_transient());
     }
 
     #[test]
@@ -124,7 +83,7 @@ mod tests {
         let jobs = Jobs::with_time(Monotonic::default);
         let stuck_after = |code: ErrorCode| {
             let job = jobs.track(Kind::Mirror, "the topics of m");
-            check("DescribeAcls", code.code()).expect_err("an error code").report(&job, "m");
+            report(&check("DescribeAcls", code.code()).expect_err("an error code"), &job, "m");
             jobs.stuck().pop().map(|stuck| stuck.cause)
         };
         assert_eq!(stuck_after(ErrorCode::RequestTimedOut), None);

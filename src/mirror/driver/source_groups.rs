@@ -2,12 +2,13 @@
 
 use super::offsets_state::Group;
 use super::source_client::{EARLIEST, Listing, Source};
-use super::source_error::{CallError, SourceError, check};
+use super::source_error::{check, is_unsupported};
 use crate::fetch_session::Key;
 use coreline_config::resource_type::GROUP;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
+use coreline_formats::{Error, failure};
 use futures_util::future::join_all;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
@@ -28,7 +29,7 @@ pub(super) struct SourceGroups {
     /// The brokers that are online.
     pub(super) brokers: Vec<i32>,
     /// Why the list may be incomplete.
-    pub(super) failure: Option<SourceError>,
+    pub(super) failure: Option<Error>,
 }
 
 /// The offset of a group in one partition of the source.
@@ -43,13 +44,13 @@ pub(super) struct SourceOffset {
 }
 
 impl Source {
-    pub(super) async fn groups(&self, is_final: bool) -> Result<SourceGroups, String> {
+    pub(super) async fn groups(&self, is_final: bool) -> Result<SourceGroups, Error> {
         let names = Vec::from_iter(is_final.then(|| OFFSETS_TOPIC.into()));
         let cluster = self.metadata(Listing::Named(&names)).await?;
         // No broker lists the groups of an offline partition. Without permission to describe the topic, that cannot be seen.
         let mut leaders = cluster.topics.values().flat_map(|topic| &topic.leaders);
         if leaders.any(|leader| !cluster.brokers.contains_key(&leader.broker)) {
-            return Err("some groups have no coordinator at the source".to_owned());
+            return Err("some groups have no coordinator at the source".into());
         }
         let list = async |broker: &i32| {
             let mut response = self.call(*broker, &ListGroupsRequest::default()).await?;
@@ -88,8 +89,8 @@ impl Source {
         group: &Group,
         brokers: &[i32],
         is_final: bool,
-    ) -> Result<(Vec<SourceOffset>, i32), SourceError> {
-        let mut failure = "it has no coordinator at the source".to_owned();
+    ) -> Result<(Vec<SourceOffset>, i32), Error> {
+        let mut failure = failure!("it has no coordinator at the source");
         for broker in brokers {
             match self.ask_for_offsets(group, *broker, is_final).await {
                 Ok((code, _)) if code == ErrorCode::NotCoordinator.code() => {}
@@ -98,7 +99,7 @@ impl Source {
                 Err(why) => failure = why,
             }
         }
-        Err(failure.into())
+        Err(failure)
     }
 
     /// Asks by name for those of the partitions `copied` that are not in `found`, and adds their offsets. They would be deleted
@@ -109,7 +110,7 @@ impl Source {
         coordinator: i32,
         mut copied: BTreeSet<Key>,
         found: &mut Vec<SourceOffset>,
-    ) -> Result<(), SourceError> {
+    ) -> Result<(), Error> {
         found.iter().for_each(|found| _ = copied.remove(&(found.topic.as_str().into(), found.index)));
         if group.is_share || copied.is_empty() {
             return Ok(());
@@ -143,13 +144,13 @@ impl Source {
     }
 
     /// Returns `share.auto.offset.reset` of a group; `None` if the source does not tell it.
-    pub(super) async fn offset_reset(&self, group: &Group, coordinator: i32) -> Result<Option<String>, String> {
+    pub(super) async fn offset_reset(&self, group: &Group, coordinator: i32) -> Result<Option<String>, Error> {
         const KEY: &str = "share.auto.offset.reset";
         let resource = DescribeConfigsResource::default().with_resource_type(GROUP).with_resource_name(text(&group.id));
         let resources = vec![resource.with_configuration_keys(Some(vec![text(KEY)]))];
         let response =
             match self.try_call(coordinator, &DescribeConfigsRequest::default().with_resources(resources)).await {
-                Err(CallError::Missing(_)) => return Ok(None),
+                Err(error) if is_unsupported(&error) => return Ok(None),
                 response => response?,
             };
         let mut settings =
@@ -161,7 +162,7 @@ impl Source {
     }
 
     /// Returns those of some partitions that have records, each with the number of its offsets.
-    pub(super) async fn record_counts(&self, keys: BTreeSet<Key>) -> Result<Vec<(Key, i64)>, String> {
+    pub(super) async fn record_counts(&self, keys: BTreeSet<Key>) -> Result<Vec<(Key, i64)>, Error> {
         let mut names = Vec::from_iter(keys.iter().map(|key| key.0.clone()));
         names.dedup();
         let cluster = self.metadata(Listing::Named(&names)).await?;
@@ -179,7 +180,7 @@ impl Source {
         group: &Group,
         broker: i32,
         is_final: bool,
-    ) -> Result<(i16, Vec<SourceOffset>), String> {
+    ) -> Result<(i16, Vec<SourceOffset>), Error> {
         let (id, mut offsets) = (GroupId(text(&group.id)), Vec::new());
         if group.is_share {
             let wanted = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(id).with_topics(None);

@@ -6,11 +6,12 @@ use super::fetcher::Fetcher;
 use super::mirror_on_shard::Running;
 use super::partition::{Duty, Partition, Step};
 use super::source_client::Listing;
-use super::source_error::{SourceError, check};
+use super::source_error::check;
 use crate::next_offset_and_batches::{Fault, check_witness};
 use crate::source_response_parsing::{Cluster, Leader};
 use crate::topic_selection::CREATED_AGAIN;
 use coreline_cluster::controller::commands::MirrorCommand;
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_pacing::backoff::Backoff;
@@ -48,7 +49,7 @@ impl Running {
             }
             runtime.sleep(backoff.next_pause()).await;
             if let Err(why) = self.route().await {
-                self.note_problem(why);
+                self.note_problem(why.into_message());
             }
         }
     }
@@ -102,7 +103,7 @@ impl Running {
     }
 
     /// Fetches the witness of a partition again, if it has one, and stops the topic if the source has another batch there.
-    async fn compare_witness(&self, partition: &Partition, leader: Leader) -> Result<(), String> {
+    async fn compare_witness(&self, partition: &Partition, leader: Leader) -> Result<(), Error> {
         let Some(witness) = partition.witness.get() else { return Ok(()) };
         // As long as nothing follows it, the log here has no wrong records. This keeps idle partitions from costing anything.
         if partition.confirmed_end() == Some(witness.next_offset().0) {
@@ -141,7 +142,7 @@ impl Running {
         Ok(())
     }
 
-    async fn metadata_of(&self, partitions: &[Rc<Partition>]) -> Result<Cluster, String> {
+    async fn metadata_of(&self, partitions: &[Rc<Partition>]) -> Result<Cluster, Error> {
         let mut names: Vec<Arc<str>> = partitions.iter().map(|partition| Arc::clone(&partition.key.0)).collect();
         names.dedup();
         if names.is_empty() {
@@ -150,20 +151,20 @@ impl Running {
         self.source.metadata(Listing::Named(&names)).await
     }
 
-    async fn route(self: &Rc<Self>) -> Result<(), String> {
+    async fn route(self: &Rc<Self>) -> Result<(), Error> {
         let waiting = self.select(|partition| partition.awaits(Duty::Copy));
         let cluster = self.metadata_of(&waiting).await;
         let cluster =
-            cluster.inspect_err(|why| waiting.iter().for_each(|partition| partition.note_failure(why.clone())))?;
+            cluster.inspect_err(|why| waiting.iter().for_each(|partition| partition.note_failure(why.to_string())))?;
         let (image, mut brokers) = (self.shard.image(), BTreeSet::new());
         for partition in waiting.iter().filter(|partition| partition.awaits(Duty::Copy)) {
             let ((name, index), id) = (&partition.key, partition.id.topic);
             let (Some(topic), Some(mirrored)) = (cluster.topics.get(&**name), image.mirrors.topic(id)) else {
                 continue;
             };
-            if let Err(SourceError { why, .. }) = check(&format!("the metadata of topic {name}"), topic.error_code) {
-                partition.note_failure(why.clone());
-                self.note_problem(why);
+            if let Err(why) = check(&format!("the metadata of topic {name}"), topic.error_code) {
+                partition.note_failure(why.to_string());
+                self.note_problem(why.into_message());
             } else if topic.replaces(mirrored.source_id) {
                 self.verdicts.borrow_mut().insert(id, MirrorCommand::Stop(id, CREATED_AGAIN.to_owned()));
             } else if let Some(leader) = cluster.leader(name, *index) {

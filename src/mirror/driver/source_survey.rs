@@ -6,6 +6,7 @@ use super::source_error::check;
 use super::source_groups::SourceGroups;
 use crate::application::{GroupFacts, Surroundings};
 use crate::source_response_parsing::Cluster;
+use coreline_formats::Error;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest};
 use futures_util::stream::{self, StreamExt};
 use std::collections::BTreeSet;
@@ -29,7 +30,7 @@ impl Source {
         &self,
         cluster: &Cluster,
         wanted: Wanted<'_>,
-    ) -> Result<(Surroundings, SourceGroups), String> {
+    ) -> Result<(Surroundings, SourceGroups), Error> {
         let groups = self.groups(true).await?;
         let facts = stream::iter(&groups.listed).map(async |(group, (broker, has_members))| {
             let (is_named, mut facts) = (wanted.named.contains(&*group.id), GroupFacts::default());
@@ -43,11 +44,11 @@ impl Source {
                         }
                         for found in offsets.iter().filter(|found| found.offset >= 0 || found.error_code != 0) {
                             facts.offsets.entry(found.topic.to_string()).or_default().insert(found.index, found.offset);
-                            let failure = check("to tell its offsets", found.error_code).err().map(String::from);
+                            let failure = check("to tell its offsets", found.error_code).err();
                             facts.failure = failure.or(facts.failure);
                         }
                     }
-                    Err(why) => facts.failure = Some(why.into()),
+                    Err(why) => facts.failure = Some(why),
                 }
             }
             (group.id.to_string(), facts)
@@ -56,7 +57,7 @@ impl Source {
         let around =
             Surroundings { topics, groups: facts.buffered(GROUPS_AT_ONCE).collect().await, ..Default::default() };
         match &groups.failure {
-            Some(why) if wanted.named.iter().any(|id| !around.groups.contains_key(id)) => Err(why.to_string()),
+            Some(why) if wanted.named.iter().any(|id| !around.groups.contains_key(id)) => Err(why.clone()),
             _ => Ok((around, groups)),
         }
     }
@@ -64,7 +65,7 @@ impl Source {
 
 impl Mirrors {
     /// Returns `TOPIC GROUP` for each topic in which a group of this broker has offsets. No topic has a blank in its name.
-    pub(super) async fn list_group_topics(&self) -> Result<Vec<String>, String> {
+    pub(super) async fn list_group_topics(&self) -> Result<Vec<String>, Error> {
         let (image, mut lines) = (self.shard.image(), Vec::new());
         for group in self.local_groups().await? {
             let offsets = self.read_local(&group).await?.offsets;
@@ -76,7 +77,7 @@ impl Mirrors {
     }
 
     /// Returns what the copies in this cluster tell about the source. Unless that `is_gone`, each group may have members there.
-    pub(super) async fn survey_copies(self: &Rc<Self>, name: &str, is_gone: bool) -> Result<Surroundings, String> {
+    pub(super) async fn survey_copies(self: &Rc<Self>, name: &str, is_gone: bool) -> Result<Surroundings, Error> {
         let request =
             AlterMirrorRequest { action: Action::ListGroups as i8, name: name.to_owned(), ..Default::default() };
         let lines = self.commit_on_all_brokers(&request).await?;

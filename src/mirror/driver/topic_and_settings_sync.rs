@@ -5,7 +5,7 @@ use super::Mirrors;
 use super::commands::submit;
 use super::mirror_on_shard::Running;
 use super::source_client::{Listing, Source};
-use super::source_error::SourceError;
+use super::source_error::{needs_operator, report};
 use super::stuck_partitions::see_describe;
 use crate::first_few;
 use crate::reversal::reversed_at_source;
@@ -20,6 +20,7 @@ use coreline_cluster::singleton_tasks::runner;
 use coreline_config::{Key, keys};
 use coreline_formats::log::local_schema_logs::is_local_log;
 use coreline_formats::log::schema_ids::{TOPIC, is_registry_topic};
+use coreline_formats::{Error, failure};
 use coreline_jobs::{Job, Kind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -39,7 +40,7 @@ pub(super) struct Leftovers {
     /// What a mirror does not copy.
     pub(super) notes: Vec<String>,
     /// What has failed, and is tried again.
-    pub(super) failures: Vec<SourceError>,
+    pub(super) failures: Vec<Error>,
     /// The topics, ACLs and quotas of the source, as far as they were read.
     pub(super) seen: Inventory,
     /// Names those that are undecided.
@@ -57,7 +58,7 @@ impl Leftovers {
             .into_iter()
             .chain(self.undecided)
             .chain(self.schemas)
-            .chain(self.failures.into_iter().map(String::from))
+            .chain(self.failures.into_iter().map(Error::into_message))
     }
 }
 
@@ -97,7 +98,7 @@ impl Mirrors {
                 .cloned();
             drop(image);
             if let Some(link) = link {
-                self.end_rewinds(&running.name).await.unwrap_or_else(|why| running.note_problem(why));
+                self.end_rewinds(&running.name).await.unwrap_or_else(|why| running.note_problem(why.into_message()));
                 // A promoted link only watches, and its source may be gone for good.
                 let is_active = link.state == LinkState::Active;
                 if is_active {
@@ -111,7 +112,7 @@ impl Mirrors {
                     if is_active {
                         job.waits_for(&why, see_describe(&running.name));
                     }
-                    running.note_problem(why);
+                    running.note_problem(why.into_message());
                 }
             } else {
                 job.idle();
@@ -129,12 +130,12 @@ impl Mirrors {
         link: &Link,
         surveyor: &mut Surveyor,
         is_full: bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let cluster = running.source.metadata(Listing::All).await?;
         if link.state == LinkState::Active {
             let left = self.follow((&running.name, link), (&running.source, &cluster), surveyor, is_full).await?;
-            match left.failures.iter().find(|failure| failure.is_forbidden).or(left.failures.first()) {
-                Some(failure) => failure.report(job, &running.name),
+            match left.failures.iter().find(|failure| needs_operator(failure)).or(left.failures.first()) {
+                Some(failure) => report(failure, job, &running.name),
                 // Other rounds leave out what may have failed.
                 None if is_full => match left.undecided.first().or(left.schemas.as_ref()) {
                     Some(why) => job.blocked(why, see_describe(&running.name)),
@@ -142,7 +143,7 @@ impl Mirrors {
                 },
                 None => {}
             }
-            left.failures.into_iter().for_each(|failure| running.note_problem(failure.why));
+            left.failures.into_iter().for_each(|failure| running.note_problem(failure.into_message()));
             if is_full {
                 running.notes.replace(left.notes.into_iter().chain(left.undecided).chain(left.schemas).collect());
                 running.seen.replace(left.seen);
@@ -163,7 +164,7 @@ impl Mirrors {
         source: (&Source, &Cluster),
         surveyor: &mut Surveyor,
         is_full: bool,
-    ) -> Result<Leftovers, String> {
+    ) -> Result<Leftovers, Error> {
         self.follow_only(link, source, surveyor, is_full, None).await
     }
 
@@ -175,7 +176,7 @@ impl Mirrors {
         surveyor: &mut Surveyor,
         is_full: bool,
         only: Option<&BTreeSet<String>>,
-    ) -> Result<Leftovers, String> {
+    ) -> Result<Leftovers, Error> {
         let selection = Selection::of(link)?;
         let mut survey = surveyor.survey(&self.shard.image(), name, &selection, cluster);
         let mut left = Leftovers::default();
@@ -232,7 +233,7 @@ impl Mirrors {
         source: &Source,
         topics: &[SourceTopic],
         left: &mut Leftovers,
-    ) -> Result<BTreeMap<String, Vec<String>>, String> {
+    ) -> Result<BTreeMap<String, Vec<String>>, Error> {
         let has_default = |key: Key<i64>| self.shard.config.effective(cluster_values(&self.shard.image()), key) >= 0;
         let local_retention = [keys::LOG_LOCAL_RETENTION_MS, keys::LOG_LOCAL_RETENTION_BYTES];
         let frees_disks = link.tiers && !local_retention.into_iter().any(has_default);
@@ -258,16 +259,16 @@ impl Mirrors {
                         }
                     }
                     Some(Err(why)) => left.failures.push(why),
-                    None => left.failures.push(format!("the source did not describe topic {}", topic.name).into()),
+                    None => left.failures.push(failure!("the source did not describe topic {}", topic.name)),
                 }
             }
-            left.failures.extend(self.create_or_update(name, due).await.err().map(SourceError::from));
+            left.failures.extend(self.create_or_update(name, due).await.err());
         }
         Ok(unsupported)
     }
 
     /// One command may do only a part. The rest is submitted again, until a command does nothing and says why.
-    async fn create_or_update(&self, name: &str, mut topics: Vec<SourceTopic>) -> Result<(), String> {
+    async fn create_or_update(&self, name: &str, mut topics: Vec<SourceTopic>) -> Result<(), Error> {
         while !topics.is_empty() {
             let command = MirrorCommand::FollowTopics { topics: topics.clone(), now_ms: self.shard.runtime.wall_ms() };
             if submit(&self.shard, name, command).await.map_err(|error| error.message)?.is_empty() {
@@ -282,7 +283,7 @@ impl Mirrors {
     }
 
     /// Ends the first copy of the topics whose partitions have all caught up.
-    async fn note_caught_up(self: &Rc<Self>, name: &str, surveyor: &mut Surveyor) -> Result<(), String> {
+    async fn note_caught_up(self: &Rc<Self>, name: &str, surveyor: &mut Surveyor) -> Result<(), Error> {
         let image = self.shard.image();
         if image.mirrors.topics_of(name).all(|(_, topic)| topic.has_caught_up || topic.state != TopicState::Mirroring) {
             return Ok(());
@@ -311,7 +312,7 @@ impl Mirrors {
         self.shard.jobs.set_warnings("mirror", warnings.collect());
     }
 
-    async fn watch_promoted(&self, running: &Running, cluster: &Cluster) -> Result<(), String> {
+    async fn watch_promoted(&self, running: &Running, cluster: &Cluster) -> Result<(), Error> {
         let image = self.shard.image();
         let promoted = image.mirrors.topics_of(&running.name);
         let promoted = promoted.filter(|(_, topic)| topic.state == TopicState::Promoted && !topic.is_reversed);
@@ -327,7 +328,7 @@ impl Mirrors {
         if !reversed.is_empty() {
             running.written_at_source.borrow_mut().retain(|id, _| reversed.iter().all(|(other, _)| other != id));
             let noted = submit(&self.shard, &running.name, MirrorCommand::ReversedAtSource(reversed)).await;
-            return noted.map(drop).map_err(|error| error.message);
+            return noted.map(drop).map_err(|error| error.message.into());
         }
         let written = promoted.iter().filter_map(|(topic, mirrored)| {
             let mirrored_ends = mirrored.ends.iter().chain(std::iter::repeat(&0));

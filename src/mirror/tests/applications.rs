@@ -333,7 +333,7 @@ fn a_user_moves_once_and_must_exist() {
     assert_eq!(bed.decide("a", "").users, set(""));
     let with_user = |user| Application { users: set(user), ..Application::default() };
     let check = |user| Move { named: with_user(user), ..Move::default() }.check_names(&bed.image, &link());
-    assert!(check("User:r").is_ok() && check("User:typo").is_err_and(|why| why.contains("--user")));
+    assert!(check("User:r").is_ok() && check("User:typo").is_err_and(|why| why.message().contains("--user")));
 
     bed.mirror(begin(with_user("User:r"))).expect("moved");
     let said = bed.mirror(MirrorCommand::Forget(Application { groups: set("g"), ..Application::default() }.into()));

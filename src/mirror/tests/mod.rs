@@ -130,7 +130,7 @@ fn wrong_settings_of_a_source_are_named_without_their_values() {
         ),
     ];
     for (bootstrap, security, expected) in table {
-        let why = read(bootstrap, security).expect_err(expected);
+        let why = read(bootstrap, security).expect_err(expected).into_message();
         assert!(why.contains(expected) && !why.contains("hunter2"), "{why}");
     }
 }

@@ -22,6 +22,7 @@ use coreline_coordinators::coordinator::Effects;
 use coreline_formats::ids::Offset;
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
 use coreline_formats::log::{batch, txn_marker};
+use coreline_formats::{Error, failure};
 use coreline_jobs::Kind as JobKind;
 use coreline_security::time_quota::TimeQuota;
 use coreline_store::{Isolation, ReadRequest};
@@ -84,7 +85,7 @@ impl<K: Kind> Coordinators<K> {
     }
 
     /// Waits until all in-sync replicas have what is in the log now, or the partition leaves this shard.
-    async fn is_replicated(&self, hosted: &Hosted<K>) -> Result<(), String> {
+    async fn is_replicated(&self, hosted: &Hosted<K>) -> Result<(), Error> {
         let store = &self.shard.store;
         // Without other replicas, only what is being written is not committed yet: nothing if the log is not loaded.
         if !hosted.has_replicas.get() && store.log(hosted.id).end_offsets().is_none() {
@@ -107,7 +108,7 @@ impl<K: Kind> Coordinators<K> {
     }
 
     /// Replays all records of the log. Returns the state machine and the number of records.
-    async fn replay(&self, hosted: &Hosted<K>) -> Result<(K::Machine, u64), String> {
+    async fn replay(&self, hosted: &Hosted<K>) -> Result<(K::Machine, u64), Error> {
         let store = &self.shard.store;
         let id = hosted.id;
         let mut machine = self.kind.machine(self.shard.runtime.next_u64(), hosted.leader_epoch);
@@ -143,7 +144,7 @@ impl<K: Kind> Coordinators<K> {
                 self.shard.runtime.yield_if_due().await;
             }
             if next == before {
-                return Err(format!("the log ends at offset {next}, expected {end}"));
+                return Err(failure!("the log ends at offset {next}, expected {end}"));
             }
         }
         Ok((machine, records))
@@ -162,7 +163,7 @@ fn concat(mut pieces: Vec<Bytes>) -> Bytes {
 
 /// Replays the records of the first batch in `bytes` from offset `next` on, and moves `next` behind the batch. Returns the
 /// number of records.
-fn replay_batch<K: Kind>(machine: &mut K::Machine, bytes: &[u8], next: &mut Offset) -> Result<u64, String> {
+fn replay_batch<K: Kind>(machine: &mut K::Machine, bytes: &[u8], next: &mut Offset) -> Result<u64, Error> {
     let text = |error: batch::BatchError| error.to_string();
     let header = batch::parse_header(bytes).map_err(text)?;
     batch::check_crc(&header, bytes).map_err(text)?;

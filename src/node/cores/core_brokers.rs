@@ -6,6 +6,7 @@
 
 use coreline_config::{BrokerConfig, ListenerId};
 use coreline_formats::ids::BrokerId;
+use coreline_formats::{Error, failure};
 
 /// The difference between the broker ids of neighbouring cores: core 2 of node 1 is broker 2001. Core 0 has the node's id.
 pub(crate) const CORE_ID_STEP: i32 = 1000;
@@ -27,11 +28,11 @@ impl CoreBrokers {
     ///
     /// # Errors
     /// The cores' ports would exceed 65535 or include the port of a listener, or `node.id` is too large.
-    pub fn from_config(config: &BrokerConfig, shards: usize) -> Result<Option<Self>, String> {
+    pub fn from_config(config: &BrokerConfig, shards: usize) -> Result<Option<Self>, Error> {
         let Some(first_port) = config.core_port else { return Ok(None) };
         let shards = u16::try_from(shards).expect("at most 65,536 shards");
         if first_port.checked_add(shards - 1).is_none() {
-            return Err(format!(
+            return Err(failure!(
                 "coreline.core.port={first_port}: {shards} cores need {shards} consecutive ports, but the highest \
                  port is 65535"
             ));
@@ -39,7 +40,7 @@ impl CoreBrokers {
         let last = first_port + (shards - 1);
         let mut shared = config.listeners.iter().map(|listener| listener.address.port);
         if let Some(shared) = shared.find(|port| (first_port..=last).contains(port)) {
-            return Err(format!(
+            return Err(failure!(
                 "coreline.core.port={first_port}: the cores' ports {first_port} to {last} include {shared}, the port in \
                  `listeners` that all cores share; choose another range"
             ));
@@ -47,7 +48,7 @@ impl CoreBrokers {
         if config.node_id >= CORE_ID_STEP {
             let id = config.node_id;
             let step = CORE_ID_STEP;
-            return Err(format!(
+            return Err(failure!(
                 "node.id={id}: with coreline.core.port it must be below {step}, because core n has the id node.id + {step} * n"
             ));
         }
@@ -86,17 +87,17 @@ mod tests {
         let nodes = [7, 3007, 4007, 8].map(|id| cores.node_of(BrokerId(id)).0);
         assert_eq!(nodes, [7, 7, 4007, 8]);
         let error = of(&[("coreline.core.port", "65534")], 3).unwrap_err();
-        assert!(error.contains("65534") && error.contains("3 cores"), "{error}");
+        assert!(error.message().contains("65534") && error.message().contains("3 cores"), "{error}");
         let error = of(&[("coreline.core.port", "9091")], 2).unwrap_err();
-        assert!(error.contains("9091 to 9092 include 9092"), "{error}");
+        assert!(error.message().contains("9091 to 9092 include 9092"), "{error}");
         let second = [
             ("listeners", "A://:9092,B://:9101"),
             ("listener.security.protocol.map", "A:PLAINTEXT,B:PLAINTEXT"),
             ("coreline.core.port", "9100"),
         ];
-        assert!(of(&second, 2).is_err_and(|e| e.contains("9100 to 9101 include 9101")));
+        assert!(of(&second, 2).is_err_and(|e| e.message().contains("9100 to 9101 include 9101")));
         assert!(of(&[("coreline.core.port", "9093")], 2).is_ok() && of(&[("coreline.core.port", "9090")], 2).is_ok());
         let error = of(&[("coreline.core.port", "9100"), ("node.id", "1000")], 1).unwrap_err();
-        assert!(error.contains("node.id=1000"), "{error}");
+        assert!(error.message().contains("node.id=1000"), "{error}");
     }
 }

@@ -8,6 +8,7 @@ use coreline_cluster::disks::placement_file::{
 };
 use coreline_formats::id_map::{IdMap, walk};
 use coreline_formats::ids::PartitionId;
+use coreline_formats::{Error, failure};
 use coreline_io::{IoErrorKind, IoResult, Runtime};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -32,7 +33,7 @@ struct PlacementsOnDisk {
 impl Placements {
     /// Reads the files in a metadata directory. Unless `are_valid`, they are left over from a time in which the node had
     /// several disks, and only their numbers count.
-    pub(super) async fn read(rt: &Runtime, metadata_dir: &Path, are_valid: bool) -> Result<Self, String> {
+    pub(super) async fn read(rt: &Runtime, metadata_dir: &Path, are_valid: bool) -> Result<Self, Error> {
         let dir = metadata_dir.join(DIRECTORY);
         let listed = match rt.list_dir(&dir).await {
             Err(error) if error.kind == IoErrorKind::NotFound => Vec::new(),
@@ -44,7 +45,7 @@ impl Placements {
             let path = dir.join(file_name(*number));
             let file = rt.read_file(&path).await.map_err(|error| error.to_string())?;
             all.push(PlacementFile::decode(&file).map_err(|error| {
-                format!(
+                failure!(
                     "{}: {error}. If all disks of the node are present, remove {}: the next startup finds the replicas \
                      in the log directories",
                     path.display(),

@@ -121,7 +121,7 @@ pub async fn probe(
         return Ok(None);
     }
     let placements = Placements::read(rt, &config.data_dir, identity.is_one_of_several).await;
-    let placements = placements.map_err(|message| (ExitReason::Damaged, message))?;
+    let placements = placements.map_err(|why| (ExitReason::Damaged, why.into_message()))?;
     let known = placements.with(|known, _| known.clone());
     check_left_behind(rt, config, &known).await?;
     if config.quorum.is_alone() && identity.broker_epoch.is_none() && !has_journals(rt, &config.data_dir).await {
@@ -132,7 +132,7 @@ pub async fn probe(
     let found = join_all(config.log_dirs().iter().map(|dir| look_at(rt, dir, config, identity))).await;
     let found = config.log_dirs().iter().zip(found).map(|(dir, found)| Ok((absolute(dir), found?)));
     let found: Vec<(String, Found)> = found.collect::<Result<_, Refusal>>()?;
-    let recognized = recognize(&found, &known).or_else(refuse)?;
+    let recognized = recognize(&found, &known).or_else(|why| refuse(why.into_message()))?;
     let mut dirs = Vec::new();
     let mut locks = Vec::<Box<dyn Any + Send + Sync>>::new();
     for (at, (disk, presence)) in recognized.iter().enumerate() {

@@ -4,6 +4,7 @@ use super::PeerError;
 use crate::security::outgoing::{Outgoing, Secured, refused_certificate};
 use crate::security::transport::Transport;
 use bytes::{Bytes, BytesMut};
+use coreline_formats::failure;
 use coreline_formats::protocol::client_frame::{decode_answer, encode_request, next_answer};
 use coreline_formats::protocol::replica_fetch::ReplicaFetchRequest;
 use coreline_formats::protocol::source_versions::{API_VERSIONS_VERSION, SourceVersions, check_response};
@@ -160,7 +161,8 @@ impl Connection {
         self.shared.is_foreign.set(true);
         self.limit_responses(FOREIGN_BYTES_MAX);
         let response = self.call(API_VERSIONS_VERSION, &ApiVersionsRequest::default(), timeout).await?;
-        self.source_versions = Some(Rc::new(SourceVersions::of(&response).map_err(PeerError::NoConnection)?));
+        self.source_versions =
+            Some(Rc::new(SourceVersions::of(&response).map_err(|why| PeerError::NoConnection(why.into_message()))?));
         Ok(())
     }
 
@@ -247,7 +249,8 @@ impl Connection {
             self.fetched_bytes.set(self.fetched_bytes.get().wrapping_add(answer.len() as u64));
         }
         let checked = if self.shared.is_foreign.get() { check_response(Q::KEY, version, &answer) } else { Ok(()) };
-        checked.and_then(|()| decode_answer(&mut answer, version).map_err(|error| error.to_string())).map_err(|error| {
+        let decoded = checked.and_then(|()| decode_answer(&mut answer, version).map_err(|error| failure!("{error}")));
+        decoded.map_err(|error| {
             self.shared.close();
             PeerError::Lost(format!("failed to decode the response: {error}"))
         })

@@ -10,6 +10,7 @@ use crate::security::outgoing::Outgoing;
 pub use as_node::check_error;
 pub use connection::Connection;
 use coreline_config::Endpoint;
+use coreline_formats::Error;
 use coreline_formats::protocol::source_versions::SourceVersions;
 use coreline_io::sync::{Notify, Permit, Semaphore};
 use coreline_io::{IoError, Monotonic, Runtime, TaskGroup};
@@ -395,7 +396,7 @@ impl Peers {
     ) -> Result<Connection, PeerError> {
         let mut failed = None;
         for address in addresses {
-            let distrust = |why: String| PeerError::Distrust(format!("{address}: {why}"));
+            let distrust = |why: Error| PeerError::Distrust(format!("{address}: {why}"));
             self.security.check(address, self.runtime.now()).map_err(distrust)?;
             match self.runtime.connect(address).await {
                 Ok(stream) => {

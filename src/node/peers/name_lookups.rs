@@ -12,6 +12,7 @@
 //! Whoever asks for a name meanwhile waits for the same lookup. So a name without an answer keeps one thread busy, and the
 //! others look up the names of nodes that are well.
 
+use coreline_formats::Error;
 use coreline_shards::Blocking;
 use flume::{Sender, bounded};
 use std::collections::BTreeMap;
@@ -20,7 +21,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The addresses of a host, with port 0; or why there are none.
-type LookupResult = Result<Vec<SocketAddr>, String>;
+type LookupResult = Result<Vec<SocketAddr>, Error>;
 
 /// What is known of a name.
 #[derive(Debug)]
@@ -70,7 +71,7 @@ impl NameLookups {
                 conclude(&lookups, host, &found, begun.elapsed());
             });
         }
-        answered.recv_async().await.unwrap_or_else(|_| Err("the DNS lookup ended without a result".to_owned()))
+        answered.recv_async().await.unwrap_or_else(|_| Err("the DNS lookup ended without a result".into()))
     }
 
     /// Has somebody wait for the addresses of a host, or gives them at once. Returns true if the caller must begin to look
@@ -143,11 +144,11 @@ mod tests {
     #[test]
     fn an_answer_counts_for_as_long_as_it_has_taken() {
         let hour = Duration::from_secs(3600);
-        let again = || Err("asked again".to_owned());
+        let again = || Err(Error::from("asked again"));
         for (found, took, expected) in [
             (Ok(vec![address()]), hour, Ok(vec![address()])),
             (Ok(vec![address()]), Duration::ZERO, again()),
-            (Err("no name server".to_owned()), hour, again()),
+            (Err("no name server".into()), hour, again()),
         ] {
             let lookups = NameLookups::new(Blocking::inline());
             conclude(&lookups.lookups, "a".to_owned(), &found, took);

@@ -2,6 +2,7 @@
 
 use super::provider_request::ProviderRequest;
 use coreline_formats::text::decode;
+use coreline_formats::{Error, failure};
 use coreline_security::Secret;
 use coreline_security::oauth::token_request::{IssuedToken, read_answer};
 use coreline_security::settings::{Address, ClientLogin, TokenEndpoint, TokenSource};
@@ -38,7 +39,7 @@ impl AccessTokens {
     ///
     /// # Errors
     /// Says why there is no token, and which setting to look at.
-    pub(super) fn complete(&self, login: &ClientLogin, now_ms: i64) -> Result<ClientLogin, String> {
+    pub(super) fn complete(&self, login: &ClientLogin, now_ms: i64) -> Result<ClientLogin, Error> {
         let Some(tokens) = &login.tokens else { return Ok(login.clone()) };
         let password = match &tokens.source {
             TokenSource::File(path) => read_token(path)?,
@@ -71,7 +72,7 @@ impl AccessTokens {
         }
     }
 
-    fn issued(&self, endpoint: &TokenEndpoint, now_ms: i64) -> Result<Secret, String> {
+    fn issued(&self, endpoint: &TokenEndpoint, now_ms: i64) -> Result<Secret, Error> {
         // Locked during the request: whoever comes meanwhile gets the same token.
         let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(held) = held.as_ref().filter(|held| now_ms < held.renew_ms) {
@@ -92,7 +93,7 @@ impl AccessTokens {
 }
 
 /// Asks an identity provider for a token.
-fn request(endpoint: &TokenEndpoint) -> Result<IssuedToken, String> {
+fn request(endpoint: &TokenEndpoint) -> Result<IssuedToken, Error> {
     let TokenEndpoint { url, credentials, connect_within, answer_within, tls, proxy } = endpoint;
     let connect_within = *connect_within;
     let answer_within = *answer_within;
@@ -101,11 +102,11 @@ fn request(endpoint: &TokenEndpoint) -> Result<IssuedToken, String> {
     let answer =
         ProviderRequest { url, tls, proxy: proxy.as_ref(), connect_within, answer_within, authorization, form }.send();
     let issued = answer.and_then(|(status, body)| read_answer(status, &body));
-    issued.map_err(|why| about(&Address::Url(url.clone()), &why))
+    issued.map_err(|why| about(&Address::Url(url.clone()), why.message()))
 }
 
 /// Reads a token that somebody else keeps in a file.
-fn read_token(path: &Path) -> Result<Secret, String> {
+fn read_token(path: &Path) -> Result<Secret, Error> {
     let wrong = |why: &str| about(&Address::File(path.to_owned()), why);
     let bytes = std::fs::read(path).map_err(|cause| wrong(&format!("it cannot be read: {cause}")))?;
     let text = decode(&bytes).map_err(|cause| wrong(&format!("it cannot be read: {cause}")))?;
@@ -114,8 +115,8 @@ fn read_token(path: &Path) -> Result<Secret, String> {
 }
 
 /// Returns an error about the address of tokens.
-fn about(address: &Address, why: &str) -> String {
-    format!("sasl.oauthbearer.token.endpoint.url: {address}: {why}")
+fn about(address: &Address, why: &str) -> Error {
+    failure!("sasl.oauthbearer.token.endpoint.url: {address}: {why}")
 }
 
 #[cfg(test)]
@@ -168,7 +169,7 @@ mod tests {
             }
             if let Err(why) = found {
                 let expected = "/token: it returned HTTP status 401 \"invalid_client\"";
-                assert!(why.ends_with(expected) && !why.contains("hunter2"), "{why}");
+                assert!(why.message().ends_with(expected) && !why.message().contains("hunter2"), "{why}");
             }
         }
     }

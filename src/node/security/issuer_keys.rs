@@ -2,6 +2,7 @@
 //! core waits for a file or another server. It ends with the node.
 
 use super::provider_request::ProviderRequest;
+use coreline_formats::{Error, failure};
 use coreline_security::oauth::KeySet;
 use coreline_security::oauth::key_refresh::RefreshPlan;
 use coreline_security::settings::{Address, KeySource};
@@ -40,7 +41,7 @@ struct Known {
     /// The keys as they were last read; `None` before that.
     keys: Option<Arc<KeySet>>,
     /// Why the last attempt has failed, if it has.
-    failure: Option<String>,
+    failure: Option<Error>,
 }
 
 impl Newest {
@@ -60,7 +61,7 @@ impl IssuerKeys {
     ///
     /// # Errors
     /// The file cannot be used.
-    pub async fn open(source: &KeySource, helpers: &Blocking) -> Result<Arc<Self>, String> {
+    pub async fn open(source: &KeySource, helpers: &Blocking) -> Result<Arc<Self>, Error> {
         let newest = Arc::<Newest>::default();
         if matches!(source.address, Address::File(_)) {
             let wanted = source.clone();
@@ -78,7 +79,7 @@ impl IssuerKeys {
             thread.spawn(move || keeper.run(&receiver)).map(drop)
         };
         let started = helpers.run(start).await.map_err(|error| error.to_string())?;
-        started.map_err(|cause| format!("cannot start the thread that refreshes the JWKS: {cause}"))?;
+        started.map_err(|cause| failure!("cannot start the thread that refreshes the JWKS: {cause}"))?;
         Ok(Arc::new(Self { newest, address: source.address.clone(), asked }))
     }
 
@@ -91,7 +92,7 @@ impl IssuerKeys {
         &self,
         token: &str,
         sleep: impl FnOnce(Duration) -> F,
-    ) -> Result<Arc<KeySet>, String> {
+    ) -> Result<Arc<KeySet>, Error> {
         let known = self.newest.known().keys.clone();
         if let Some(keys) = known.filter(|keys| keys.may_check(token)) {
             return Ok(keys);
@@ -104,10 +105,10 @@ impl IssuerKeys {
     }
 
     /// As [`Self::for_token`], without waiting. An unknown key proves nothing while the provider cannot be asked.
-    fn deciding(&self, token: &str) -> Result<Arc<KeySet>, String> {
+    fn deciding(&self, token: &str) -> Result<Arc<KeySet>, Error> {
         let Known { keys, failure } = self.newest.known().clone();
         let keys = keys.filter(|keys| failure.is_none() || keys.may_check(token));
-        keys.ok_or_else(|| format!("cannot verify the access token: {}", self.cause(failure)))
+        keys.ok_or_else(|| self.cause(failure).about("cannot verify the access token"))
     }
 
     /// Returns the cause and the next step while there is no key at all.
@@ -125,7 +126,7 @@ impl IssuerKeys {
         })
     }
 
-    fn cause(&self, failure: Option<String>) -> String {
+    fn cause(&self, failure: Option<Error>) -> Error {
         failure.unwrap_or_else(|| about(&self.address, "it has not responded yet"))
     }
 }
@@ -186,20 +187,20 @@ impl Keeper {
 }
 
 /// Returns an error about the address of keys.
-fn about(address: &Address, why: &str) -> String {
-    format!("sasl.oauthbearer.jwks.endpoint.url: {address}: {why}")
+fn about(address: &Address, why: &str) -> Error {
+    failure!("sasl.oauthbearer.jwks.endpoint.url: {address}: {why}")
 }
 
 /// Returns the error about a key set with which nobody can log in; `None` if it has a key.
-fn useless(source: &KeySource, keys: &KeySet) -> Option<String> {
+fn useless(source: &KeySource, keys: &KeySet) -> Option<Error> {
     let kinds = "RSA with 2048 bits or more, P-256, P-384 or Ed25519";
     keys.is_empty().then(|| about(&source.address, &format!("expected at least one signing key of type {kinds}")))
 }
 
 /// Gets the keys from where they are.
-fn fetch(source: &KeySource) -> Result<KeySet, String> {
+fn fetch(source: &KeySource) -> Result<KeySet, Error> {
     let answer = match &source.address {
-        Address::File(path) => std::fs::read(path).map_err(|cause| format!("it cannot be read: {cause}")),
+        Address::File(path) => std::fs::read(path).map_err(|cause| failure!("it cannot be read: {cause}")),
         Address::Url(url) => {
             let connect_within = ANSWER_WITHIN;
             let answer_within = ANSWER_WITHIN;
@@ -209,13 +210,13 @@ fn fetch(source: &KeySource) -> Result<KeySet, String> {
                 ProviderRequest { url, tls, proxy, connect_within, answer_within, authorization: None, form: None };
             request.send_for_keys().and_then(|(status, body)| match status {
                 200 => Ok(body),
-                300..=399 => Err(format!("it returned HTTP status {status}, and redirects are not followed")),
-                401 | 403 => Err(format!("it returned HTTP status {status}, but must serve keys without credentials")),
-                _ => Err(format!("it returned HTTP status {status}")),
+                300..=399 => Err(failure!("it returned HTTP status {status}, and redirects are not followed")),
+                401 | 403 => Err(failure!("it returned HTTP status {status}, but must serve keys without credentials")),
+                _ => Err(failure!("it returned HTTP status {status}")),
             })
         }
     };
-    answer.and_then(|text| KeySet::parse(&text)).map_err(|why| about(&source.address, &why))
+    answer.and_then(|text| KeySet::parse(&text)).map_err(|why| about(&source.address, why.message()))
 }
 
 #[cfg(test)]
@@ -236,7 +237,7 @@ mod tests {
         KeySource { address, times, tls: TlsSettings::read(&|_: &str| None).expect("no settings"), proxy: None }
     }
 
-    fn open(source: &KeySource) -> Result<Arc<IssuerKeys>, String> {
+    fn open(source: &KeySource) -> Result<Arc<IssuerKeys>, Error> {
         IssuerKeys::open(source, &Blocking::inline()).now_or_never().expect("nothing to wait for")
     }
 
@@ -256,7 +257,7 @@ mod tests {
         let error = open(&source).expect_err("the file is empty");
         let path = file.path().display();
         let expected = format!("sasl.oauthbearer.jwks.endpoint.url: {path}: expected a JSON Web Key Set");
-        assert!(error.starts_with(&expected), "{error}");
+        assert!(error.message().starts_with(&expected), "{error}");
 
         let write = |text: String| std::fs::write(file.path(), text).expect("written");
         write(Provider::key_set(&[&one]));
@@ -324,8 +325,11 @@ mod tests {
         ] {
             let (url, _) = provider(vec![text]);
             let error = fetch(&source(Address::Url(format!("{url}/keys?key=secret")), HOUR)).expect_err(expected);
-            assert!(error.starts_with(&format!("sasl.oauthbearer.jwks.endpoint.url: {url}/keys: ")), "{error}");
-            assert!(error.contains(expected), "{error}");
+            assert!(
+                error.message().starts_with(&format!("sasl.oauthbearer.jwks.endpoint.url: {url}/keys: ")),
+                "{error}"
+            );
+            assert!(error.message().contains(expected), "{error}");
         }
     }
 }

@@ -8,6 +8,7 @@ mod library;
 mod library;
 
 use super::tls::HandshakePlaces;
+use coreline_formats::{Error, failure};
 use coreline_security::client_login::ClientExchange;
 use coreline_security::gssapi::{GssContext, GssapiServer};
 use coreline_security::kerberos_rules::KerberosRules;
@@ -37,13 +38,13 @@ impl TicketCheck {
     ///
     /// # Errors
     /// The key is missing, or a rule for names cannot be used.
-    pub(super) async fn load(settings: &KerberosService, helpers: &Blocking) -> Result<Arc<Self>, String> {
+    pub(super) async fn load(settings: &KerberosService, helpers: &Blocking) -> Result<Arc<Self>, Error> {
         let settings = settings.clone();
-        let read = move || -> Result<Self, String> {
+        let read = move || -> Result<Self, Error> {
             let rules = KerberosRules::parse(&settings.rules, &library::default_realm());
             let key = library::accept(&settings.principal).map_err(|why| {
                 let file = settings.keytab.as_deref().unwrap_or("the system's keytab");
-                format!("sasl.jaas.config: {file} must contain a key for {}: {why}", settings.principal)
+                why.about(format_args!("sasl.jaas.config: {file} must contain a key for {}", settings.principal))
             })?;
             Ok(Self::new(key, rules.map_err(|error| error.to_string())?))
         };
@@ -72,10 +73,10 @@ pub(super) fn begin(
     login: &ClientLogin,
     settings: &KerberosLogin,
     host: &str,
-) -> Result<(ClientExchange, Vec<u8>), String> {
+) -> Result<(ClientExchange, Vec<u8>), Error> {
     let _turn = TICKETS.lock().unwrap_or_else(PoisonError::into_inner);
     let service = format!("{}@{host}", settings.service);
     let begun = library::initiate(settings.principal.as_deref(), &service)
-        .and_then(|context| ClientExchange::with_ticket(login, context).map_err(|error| error.to_string()));
-    begun.map_err(|why| format!("failed to obtain a Kerberos ticket for {service}: {why}"))
+        .and_then(|context| ClientExchange::with_ticket(login, context).map_err(|error| failure!("{error}")));
+    begun.map_err(|why| why.about(format_args!("failed to obtain a Kerberos ticket for {service}")))
 }

@@ -42,6 +42,7 @@ pub mod tls;
 pub(crate) mod transport;
 
 use coreline_config::ListenerId;
+use coreline_formats::Error;
 use coreline_io::{IoResult, Monotonic, Runtime, Socket};
 use coreline_security::authorizer::AuthorizerRules;
 use coreline_security::quota::{QuotaKey, Quotas};
@@ -150,7 +151,7 @@ impl ServerSecurity {
     ///
     /// # Errors
     /// Says what is wrong with a file, and what to do.
-    pub async fn load(&self, helpers: &Blocking) -> Result<(), String> {
+    pub async fn load(&self, helpers: &Blocking) -> Result<(), Error> {
         let mut tls = Vec::with_capacity(self.listeners.len());
         let mut issuers = Vec::new();
         let mut tickets = Vec::new();

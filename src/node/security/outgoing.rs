@@ -5,13 +5,13 @@ use super::peer_login::{in_words, log_in};
 use super::shared_authentication_state::random;
 use super::tls::TlsClient;
 use super::transport::Transport;
+use coreline_formats::{Error, failure};
 use coreline_io::sync::Semaphore;
 use coreline_io::{IoError, Monotonic, Runtime, Socket, Stream, TaskGroup};
 use coreline_security::client_login::ClientExchange;
 use coreline_security::settings::{ClientSecurity, TlsSettings};
 use coreline_security::tls_errors::{self, is_about_certificate};
 use coreline_shards::Blocking;
-use rustls::Error;
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -82,9 +82,9 @@ impl Outgoing {
     ///
     /// # Errors
     /// The connection has just failed to become secure, for the returned reason.
-    pub fn check(&self, address: SocketAddr, now: Monotonic) -> Result<(), String> {
+    pub fn check(&self, address: SocketAddr, now: Monotonic) -> Result<(), Error> {
         match self.distrust.borrow().get(&address) {
-            Some(Distrust { at, why }) if now.since(*at) < PAUSE => Err(why.clone()),
+            Some(Distrust { at, why }) if now.since(*at) < PAUSE => Err(why.as_str().into()),
             _ => Ok(()),
         }
     }
@@ -106,19 +106,19 @@ impl Outgoing {
     ///
     /// # Errors
     /// Says why the two nodes do not trust each other.
-    pub async fn secure(&self, runtime: &Runtime, stream: Socket, host: &str) -> Result<Secured<Socket>, String> {
+    pub async fn secure(&self, runtime: &Runtime, stream: Socket, host: &str) -> Result<Secured<Socket>, Error> {
         if self.settings == ClientSecurity::default() {
             return Ok(Secured { stream: Transport::Plain(stream), lifetime: None });
         }
         let address = stream.peer_addr();
         let secured = self.try_to_secure(runtime, stream, host).await;
         if let Err(why) = &secured {
-            self.note_distrust(address, runtime.now(), why);
+            self.note_distrust(address, runtime.now(), why.message());
         }
         secured
     }
 
-    async fn try_to_secure(&self, runtime: &Runtime, stream: Socket, host: &str) -> Result<Secured<Socket>, String> {
+    async fn try_to_secure(&self, runtime: &Runtime, stream: Socket, host: &str) -> Result<Secured<Socket>, Error> {
         let stream = match &self.settings.tls {
             None => Transport::Plain(stream),
             Some(settings) => {
@@ -144,7 +144,7 @@ impl Outgoing {
         runtime: &Runtime,
         login: &Arc<OwnLogin>,
         host: &str,
-    ) -> Result<(ClientExchange, Vec<u8>), String> {
+    ) -> Result<(ClientExchange, Vec<u8>), Error> {
         let thread = if login.asks_server() { self.asker().await? } else { &self.helpers };
         let login = Arc::clone(login);
         let nonce = random(runtime);
@@ -157,18 +157,18 @@ impl Outgoing {
                     let _ = thread.run(move || login.renew_token(now_ms)).await;
                 }));
             }
-            return ClientExchange::begin(&settings, nonce).map_err(|error| error.to_string());
+            return ClientExchange::begin(&settings, nonce).map_err(|error| failure!("{error}"));
         }
         let host = host.to_owned();
         thread.run(move || login.begin(&host, nonce, now_ms)).await.map_err(|error| error.to_string())?
     }
 
     /// Returns the thread that asks for access tokens and Kerberos tickets. The others must not wait for that.
-    async fn asker(&self) -> Result<&Blocking, String> {
+    async fn asker(&self) -> Result<&Blocking, Error> {
         if self.asker.get().is_none() {
             // By a helper: what this thread starts would run on its core.
             let started = self.helpers.run(|| Blocking::new(1)).await.map_err(|error| error.to_string())?;
-            let started = started.map_err(|cause| format!("cannot start an authentication thread: {cause}"))?;
+            let started = started.map_err(|cause| failure!("cannot start an authentication thread: {cause}"))?;
             // Another login may have been faster.
             let _ = self.asker.set(started);
         }
@@ -176,7 +176,7 @@ impl Outgoing {
     }
 
     /// Returns the certificates, which are read with the first connection.
-    async fn tls(&self, settings: &TlsSettings) -> Result<&TlsClient, String> {
+    async fn tls(&self, settings: &TlsSettings) -> Result<&TlsClient, Error> {
         let _loading = self.loading.acquire(1).await;
         if self.tls.get().is_none() {
             let loaded = TlsClient::load(settings, &self.helpers).await?;
@@ -191,7 +191,8 @@ impl Outgoing {
 /// at the certificate. It has read no request then.
 pub(crate) fn refused_certificate(error: &IoError) -> Option<String> {
     let cause = tls_errors::cause(&error.cause)?;
-    matches!(cause, Error::AlertReceived(alert) if is_about_certificate(*alert)).then(|| tls_errors::in_words(cause))
+    matches!(cause, rustls::Error::AlertReceived(alert) if is_about_certificate(*alert))
+        .then(|| tls_errors::in_words(cause))
 }
 
 #[cfg(test)]
@@ -205,6 +206,6 @@ mod tests {
         let at = |ms: u64| Monotonic { nanos: ms * 1_000_000 };
         outgoing.note_distrust(one, at(1000), "why");
         let checks = [(one, 1499), (one, 1500), (other, 1000)].map(|(address, ms)| outgoing.check(address, at(ms)));
-        assert_eq!(checks, [Err("why".to_owned()), Ok(()), Ok(())]);
+        assert_eq!(checks, [Err("why".into()), Ok(()), Ok(())]);
     }
 }

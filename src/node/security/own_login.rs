@@ -3,6 +3,7 @@
 
 use super::access_tokens::AccessTokens;
 use super::kerberos;
+use coreline_formats::{Error, failure};
 use coreline_security::client_login::ClientExchange;
 use coreline_security::server_login::Nonce;
 use coreline_security::settings::{ClientLogin, TokenSource};
@@ -49,11 +50,11 @@ impl OwnLogin {
     ///
     /// # Errors
     /// Says why there is nothing to log in with, and which setting to look at.
-    pub fn begin(&self, host: &str, nonce: Nonce, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), String> {
+    pub fn begin(&self, host: &str, nonce: Nonce, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), Error> {
         if let Some(tickets) = &self.settings.kerberos {
             return kerberos::begin(&self.settings, tickets, host);
         }
         let login = self.tokens.complete(&self.settings, now_ms)?;
-        ClientExchange::begin(&login, nonce).map_err(|error| error.to_string())
+        ClientExchange::begin(&login, nonce).map_err(|error| failure!("{error}"))
     }
 }

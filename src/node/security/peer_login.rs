@@ -6,6 +6,7 @@ use bytes::BytesMut;
 use coreline_formats::protocol::client_frame::{decode_answer, encode_request, next_answer};
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::source_versions::{API_VERSIONS_VERSION, SourceVersions, check_response};
+use coreline_formats::{Error, failure};
 use coreline_io::{IoError, Stream};
 use coreline_security::client_login::ClientExchange;
 use coreline_security::settings::ClientLogin;
@@ -42,7 +43,7 @@ struct Dialog<'a, S> {
 }
 
 impl<S: Stream> Dialog<'_, S> {
-    async fn ask<Q: Request>(&mut self, version: i16, request: &Q) -> Result<Q::Response, String> {
+    async fn ask<Q: Request>(&mut self, version: i16, request: &Q) -> Result<Q::Response, Error> {
         let id = self.next_id;
         self.next_id += 1;
         let client_id = StrBytes::from_static_str("coreline");
@@ -53,14 +54,13 @@ impl<S: Stream> Dialog<'_, S> {
                 Some(Some(mut answer)) if answer[..4] == id.to_be_bytes() => {
                     // It may come from another cluster.
                     check_response(Q::KEY, version, &answer)
-                        .map_err(|why| format!("failed to decode the authentication response: {why}"))?;
+                        .map_err(|why| why.about("failed to decode the authentication response"))?;
                     let decoded = decode_answer(&mut answer, version);
-                    return decoded.map_err(|error| format!("failed to decode the authentication response: {error}"));
+                    return decoded.map_err(|error| failure!("failed to decode the authentication response: {error}"));
                 }
                 Some(_) => {
                     return Err(
-                        "unexpected response during authentication: check the security protocol of the listener"
-                            .to_owned(),
+                        "unexpected response during authentication: check the security protocol of the listener".into(),
                     );
                 }
                 None => {}
@@ -70,7 +70,7 @@ impl<S: Stream> Dialog<'_, S> {
             if read == 0 {
                 let why = "the other node closed the connection during authentication: check the security protocol of \
                      the listener";
-                return Err(why.to_owned());
+                return Err(why.into());
             }
         }
     }
@@ -108,14 +108,14 @@ pub(super) async fn log_in<S: Stream>(
     is_foreign: bool,
     mut exchange: ClientExchange,
     mut token: Vec<u8>,
-) -> Result<Option<Duration>, String> {
+) -> Result<Option<Duration>, Error> {
     let mechanism = login.mechanism.name();
     let mut dialog = Dialog { stream, received: BytesMut::new(), next_id: 0 };
     let mut handshake_version = VERSION;
     let mut token_version = VERSION;
     if is_foreign {
         let versions = SourceVersions::of(&dialog.ask(API_VERSIONS_VERSION, &ApiVersionsRequest::default()).await?)?;
-        let choose = |key| versions.choose(key).map_err(|missing| format!("cannot authenticate with SASL: {missing}"));
+        let choose = |key| versions.choose(key).map_err(|missing| failure!("cannot authenticate with SASL: {missing}"));
         handshake_version = choose(SaslHandshakeRequest::KEY)?;
         token_version = choose(SaslAuthenticateRequest::KEY)?;
     }
@@ -124,11 +124,9 @@ pub(super) async fn log_in<S: Stream>(
     if answer.error_code != 0 {
         let allowed: Vec<&str> = answer.mechanisms.iter().map(|name| name.as_str()).collect();
         if allowed.is_empty() {
-            return Err(
-                "the listener does not use SASL: check its protocol in listener.security.protocol.map".to_owned()
-            );
+            return Err("the listener does not use SASL: check its protocol in listener.security.protocol.map".into());
         }
-        return Err(format!(
+        return Err(failure!(
             "the listener does not allow {mechanism}, only {}: see sasl.mechanism.inter.broker.protocol, or for a \
              controller sasl.mechanism.controller.protocol",
             allowed.join(", ")
@@ -139,7 +137,7 @@ pub(super) async fn log_in<S: Stream>(
             dialog.ask(token_version, &SaslAuthenticateRequest::default().with_auth_bytes(token.into())).await?;
         if answer.error_code != 0 {
             let why = answer.error_message.as_ref().map_or("no reason was given", |message| message.as_str());
-            return Err(refused(login, why));
+            return Err(refused(login, why).into());
         }
         let lifetime_ms = answer.session_lifetime_ms;
         let bytes = answer.auth_bytes;
@@ -157,5 +155,5 @@ pub(super) async fn log_in<S: Stream>(
             }
         }
     }
-    Err(format!("{mechanism} authentication did not complete"))
+    Err(failure!("{mechanism} authentication did not complete"))
 }

@@ -2,6 +2,7 @@
 
 use super::tls::read_files;
 use bytes::Bytes;
+use coreline_formats::{Error, failure};
 use coreline_http_client::{
     BlockingClient, Client, HttpError, Limits, Proxy, Request, RequestBuilder, StatusCode, Via,
 };
@@ -43,7 +44,7 @@ impl ProviderRequest<'_> {
     ///
     /// # Errors
     /// Says why there is no answer.
-    pub fn send(&self) -> Result<(u16, Vec<u8>), String> {
+    pub fn send(&self) -> Result<(u16, Vec<u8>), Error> {
         self.send_accepting(JSON)
     }
 
@@ -51,11 +52,11 @@ impl ProviderRequest<'_> {
     ///
     /// # Errors
     /// Says why there is no answer.
-    pub fn send_for_keys(&self) -> Result<(u16, Vec<u8>), String> {
+    pub fn send_for_keys(&self) -> Result<(u16, Vec<u8>), Error> {
         self.send_accepting(KEY_SET)
     }
 
-    fn send_accepting(&self, media_types: &str) -> Result<(u16, Vec<u8>), String> {
+    fn send_accepting(&self, media_types: &str) -> Result<(u16, Vec<u8>), Error> {
         let parse = |proxy: &HttpProxy| Proxy::parse(&String::from_utf8_lossy(proxy.url.expose()));
         let proxy = self.proxy.map(|proxy| parse(proxy).ok_or("coreline.oauthbearer.proxy.url is not a valid URL"));
         let proxy = proxy.transpose()?;
@@ -74,9 +75,9 @@ impl ProviderRequest<'_> {
         match (client.send(request, body, proxy.as_ref().map_or(Via::Direct, Via::Tunnel)), self.proxy) {
             (Ok(answer), _) => Ok((answer.status().as_u16(), answer.into_body().into())),
             (Err(error), Some(proxy)) => {
-                Err(format!("the request through the proxy {} failed: {}", proxy.address, in_words(&error)))
+                Err(failure!("the request through the proxy {} failed: {}", proxy.address, in_words(&error)))
             }
-            (Err(error), None) => Err(in_words(&error)),
+            (Err(error), None) => Err(in_words(&error).into()),
         }
     }
 }
@@ -87,7 +88,7 @@ pub fn client_for(
     tls: &TlsSettings,
     connect_within: Duration,
     response_within: Duration,
-) -> Result<BlockingClient, String> {
+) -> Result<BlockingClient, Error> {
     let is_encrypted = url.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https:"));
     let tls = if is_encrypted {
         Some(client_config(tls, &read_files(tls)?).map_err(|error| error.to_string())?)
@@ -95,7 +96,7 @@ pub fn client_for(
         None
     };
     let client = Client::new(tls, Limits { connect_within, response_within, response_bytes: ANSWER_BYTES_MAX });
-    BlockingClient::new(client).map_err(|cause| format!("cannot start the HTTP client: {cause}"))
+    BlockingClient::new(client).map_err(|cause| failure!("cannot start the HTTP client: {cause}"))
 }
 
 /// Returns a GET request with the headers that all requests have.
@@ -190,11 +191,11 @@ pub(super) mod tests {
         TlsSettings::read(&find).expect("valid settings")
     }
 
-    fn get(url: &str, tls: &TlsSettings) -> Result<(u16, Vec<u8>), String> {
+    fn get(url: &str, tls: &TlsSettings) -> Result<(u16, Vec<u8>), Error> {
         get_through(None, url, tls)
     }
 
-    fn get_through(proxy: Option<&HttpProxy>, url: &str, tls: &TlsSettings) -> Result<(u16, Vec<u8>), String> {
+    fn get_through(proxy: Option<&HttpProxy>, url: &str, tls: &TlsSettings) -> Result<(u16, Vec<u8>), Error> {
         let within = Duration::from_secs(60);
         ProviderRequest {
             url,
@@ -233,7 +234,7 @@ pub(super) mod tests {
                 (Ok((status, body)), Ok(expected)) => {
                     assert!((*status, &body[..]) == (expected.0, expected.1.as_bytes()))
                 }
-                (Err(why), Err(expected)) => assert!(why.contains(expected), "{head:?}: {why}"),
+                (Err(why), Err(expected)) => assert!(why.message().contains(expected), "{head:?}: {why}"),
                 _ => panic!("{head:?}: {:?}", received.as_ref().map(|(status, body)| (status, body.len()))),
             }
             let asked: Vec<String> = requests.try_iter().collect();
@@ -241,7 +242,7 @@ pub(super) mod tests {
         }
         let closed = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a free port");
         let why = get(&format!("http://{closed}"), &without).expect_err("nobody listens");
-        assert!(why.contains("refused"), "{why}");
+        assert!(why.message().contains("refused"), "{why}");
     }
 
     #[test]
@@ -257,7 +258,7 @@ pub(super) mod tests {
         let url = format!("https://{address}");
         let (other, _) = Authority::create("other", now - hour..now + hour).expect("an authority");
         let why = get(&url, &tls(None, Some(other.certificate()))).expect_err("it is not trusted");
-        assert!(why.contains("ssl.truststore.location"), "{why}");
+        assert!(why.message().contains("ssl.truststore.location"), "{why}");
         assert_eq!(get(&url, &tls(None, Some(authority.certificate()))), Ok((200, b"{}".to_vec())));
         assert_eq!(requests.try_iter().count(), 1, "nothing is sent to a server that is not trusted");
     }
@@ -307,7 +308,7 @@ pub(super) mod tests {
         assert!(request.starts_with("GET /keys ") && !request.contains("bWU6cEBzcw"), "{request}");
 
         let why = get_through(proxy.as_ref(), &format!("https://{target}"), &trusting).expect_err("another name");
-        assert!(why.contains("is for localhost, and not for 127.0.0.1"), "{why}");
+        assert!(why.message().contains("is for localhost, and not for 127.0.0.1"), "{why}");
     }
 
     #[test]
@@ -317,7 +318,12 @@ pub(super) mod tests {
         let proxy = HttpProxy::parse(&format!("http://me:hunter2@{address}"));
         for expected in ["the proxy requires authentication", "the proxy responded to CONNECT with status 403"] {
             let why = get_through(proxy.as_ref(), &url, &tls(None, None)).expect_err(expected);
-            assert!(why.contains(&address) && why.contains(expected) && !why.contains("hunter2"), "{why}");
+            assert!(
+                why.message().contains(&address)
+                    && why.message().contains(expected)
+                    && !why.message().contains("hunter2"),
+                "{why}"
+            );
         }
         assert!(requests.is_empty(), "the proxy is never bypassed");
     }

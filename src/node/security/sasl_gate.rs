@@ -506,7 +506,7 @@ impl Gate {
         let token = self.login.borrow().access_token(message);
         let Some((issuer, token)) = self.issuer.as_ref().zip(token) else { return Ok(None) };
         let keys = issuer.for_token(token, |wait| runtime.sleep(wait)).await;
-        keys.map(Some).map_err(|why| Refusal { why, is_transient: true, ..Refusal::default() })
+        keys.map(Some).map_err(|why| Refusal { why: why.into_message(), is_transient: true, ..Refusal::default() })
     }
 }
 

@@ -41,6 +41,7 @@ pub use stream::TlsStream;
 
 use super::limited_log::LimitedLog;
 use certificate_files::CertificateFiles;
+use coreline_formats::{Error, failure};
 use coreline_io::{IoError, IoResult, Monotonic, Runtime, Socket, Stream};
 use coreline_security::Principal;
 use coreline_security::distinguished_name::subject;
@@ -54,12 +55,12 @@ use coreline_shards::Blocking;
 use handshake::HandshakeError;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ServerConfig};
-use std::io::{Error, ErrorKind};
+use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
 /// Returns the error of a connection that cannot be encrypted.
 pub(super) fn refused(why: &str) -> IoError {
-    IoError::new("TLS handshake", Error::new(ErrorKind::ConnectionAborted, why.to_owned()))
+    IoError::new("TLS handshake", io::Error::new(ErrorKind::ConnectionAborted, why.to_owned()))
 }
 
 /// Names the protocol versions and cipher suites in the settings that are not used.
@@ -99,7 +100,7 @@ impl TlsServer {
     ///
     /// # Errors
     /// Says what is wrong with a file, and what to do.
-    pub(crate) async fn load(settings: &TlsSettings, helpers: &Blocking) -> Result<Self, String> {
+    pub(crate) async fn load(settings: &TlsSettings, helpers: &Blocking) -> Result<Self, Error> {
         let mapping = PrincipalMapping::parse(&settings.mapping_rules).map_err(|error| error.to_string())?;
         warn_of_ignored_settings(settings);
         let files = CertificateFiles::load(settings, listener_config, helpers).await?;
@@ -129,14 +130,14 @@ impl TlsServer {
         stream: Socket,
     ) -> IoResult<(TlsStream<Socket>, Option<Principal>)> {
         let peer = stream.peer_addr();
-        let log_and_refuse = |why: String| {
-            self.failures.log(runtime, peer, &why);
-            IoError::new("TLS handshake", Error::new(ErrorKind::PermissionDenied, why))
+        let log_and_refuse = |why: Error| {
+            self.failures.log(runtime, peer, why.message());
+            IoError::new("TLS handshake", io::Error::new(ErrorKind::PermissionDenied, why.into_message()))
         };
         let failed = |error: HandshakeError| match error {
             // Clients hang up all the time, load balancers for example: that is not worth a line.
             HandshakeError::Closed | HandshakeError::Io(_) => refused(&error.to_string()),
-            error => log_and_refuse(why_client_failed(&error)),
+            error => log_and_refuse(why_client_failed(&error).into()),
         };
         // Before it takes a place: silent clients keep nobody out.
         handshake::wait_for_client(runtime, &stream).await.map_err(failed)?;
@@ -155,17 +156,17 @@ impl TlsServer {
 
     /// Returns the principal of a client's certificate; `None` if it has shown none. `now` is the time since 1970, in
     /// seconds.
-    fn principal<S: Stream>(&self, stream: &TlsStream<S>, now: u64) -> Result<Option<Principal>, String> {
+    fn principal<S: Stream>(&self, stream: &TlsStream<S>, now: u64) -> Result<Option<Principal>, Error> {
         // The library checks a certificate only once: a client that comes back with a ticket does not show it again, and
         // gets new tickets each time.
         if stream.peer_certificate(|certificate| has_expired(certificate, now)) == Some(true) {
-            return Err("the client's certificate has expired since its first connection".to_owned());
+            return Err("the client's certificate has expired since its first connection".into());
         }
         let Some(subject) = stream.peer_certificate(subject) else { return Ok(None) };
         let subject = subject.ok_or("the subject of the client's certificate cannot be read")?;
         let name = self.mapping.name(&subject);
         name.map(|name| Some(Principal::user(name)))
-            .ok_or_else(|| format!("no rule of ssl.principal.mapping.rules applies to {subject}"))
+            .ok_or_else(|| failure!("no rule of ssl.principal.mapping.rules applies to {subject}"))
     }
 }
 
@@ -179,7 +180,7 @@ impl HttpCertificate {
     ///
     /// # Errors
     /// Says what is wrong with a file, and what to do.
-    pub async fn load(settings: &TlsSettings, helpers: &Blocking) -> Result<Self, String> {
+    pub async fn load(settings: &TlsSettings, helpers: &Blocking) -> Result<Self, Error> {
         warn_of_ignored_settings(settings);
         CertificateFiles::load(settings, listener_config, helpers).await.map(Self)
     }
@@ -188,7 +189,7 @@ impl HttpCertificate {
     ///
     /// # Errors
     /// The trust store of the settings cannot be loaded.
-    pub async fn current(&self, now: Monotonic, helpers: &Blocking) -> Result<Arc<ServerConfig>, String> {
+    pub async fn current(&self, now: Monotonic, helpers: &Blocking) -> Result<Arc<ServerConfig>, Error> {
         self.0.current(now, helpers).await
     }
 }
@@ -216,7 +217,7 @@ impl TlsClient {
     ///
     /// # Errors
     /// As [`TlsServer::load`].
-    pub async fn load(settings: &TlsSettings, helpers: &Blocking) -> Result<Self, String> {
+    pub async fn load(settings: &TlsSettings, helpers: &Blocking) -> Result<Self, Error> {
         warn_of_ignored_settings(settings);
         let files = CertificateFiles::load(settings, client_config, helpers).await?;
         Ok(Self { files, checks_host: settings.checks_host })
@@ -239,7 +240,7 @@ impl TlsClient {
             Err(_) if !self.checks_host => ServerName::from(stream.peer_addr().ip()),
             Err(_) => return Err(refused(&format!("{host:?} is neither a host name nor an address"))),
         };
-        let config = self.files.current(runtime.now(), helpers).await.map_err(|why| refused(&why))?;
+        let config = self.files.current(runtime.now(), helpers).await.map_err(|why| refused(why.message()))?;
         let session = TlsSession::client(config, name).map_err(|error| refused(&error.to_string()))?;
         let connected = handshake::complete(runtime, helpers, stream, session).await;
         connected.map_err(|error| refused(&why_server_failed(&error)))

@@ -14,6 +14,7 @@ pub use json::JsonSchema;
 pub use protobuf::{ProtobufSchema, text_of_descriptor};
 
 use super::schema::SchemaType;
+use coreline_formats::{Error, failure};
 use records::{Budget, RECORD_BYTES_MAX, Style};
 use serde_json::Value;
 use std::sync::Arc;
@@ -162,7 +163,7 @@ impl Parsed {
     ///
     /// # Errors
     /// The bytes are not what the schema describes, or exceed a limit. The error names the field.
-    pub fn decode(&self, data: &[u8]) -> Result<Value, String> {
+    pub fn decode(&self, data: &[u8]) -> Result<Value, Error> {
         self.decode_within(data, RECORD_BYTES_MAX)
     }
 
@@ -170,7 +171,7 @@ impl Parsed {
     ///
     /// # Errors
     /// As [`decode`](Self::decode).
-    pub fn decode_within(&self, data: &[u8], bytes_max: usize) -> Result<Value, String> {
+    pub fn decode_within(&self, data: &[u8], bytes_max: usize) -> Result<Value, Error> {
         self.decode_in(data, Style::Readable, Budget::new(bytes_max))
     }
 
@@ -179,17 +180,17 @@ impl Parsed {
     ///
     /// # Errors
     /// As [`decode`](Self::decode).
-    pub fn decode_as_json(&self, data: &[u8]) -> Result<Value, String> {
+    pub fn decode_as_json(&self, data: &[u8]) -> Result<Value, Error> {
         self.decode_in(data, Style::Standard, Budget::default())
     }
 
-    fn decode_in(&self, data: &[u8], style: Style, budget: Budget) -> Result<Value, String> {
+    fn decode_in(&self, data: &[u8], style: Style, budget: Budget) -> Result<Value, Error> {
         let decoded = match self {
             Self::Avro(schema) => schema.decode(data, style, budget),
             Self::Json(schema) => schema.decode(data, budget),
             Self::Protobuf(schema) => schema.decode(data, style, budget),
         };
-        decoded.map_err(|error| error.to_string())
+        decoded.map_err(|error| failure!("{error}"))
     }
 
     /// Returns the JSON text of what [`decode`](Self::decode) has made of `data`, with the fields in the order of the schema.
@@ -211,7 +212,7 @@ impl Parsed {
     ///
     /// # Errors
     /// The value does not fit the schema, or exceeds a limit. The error names the field.
-    pub fn encode(&self, value: &Value) -> Result<Vec<u8>, String> {
+    pub fn encode(&self, value: &Value) -> Result<Vec<u8>, Error> {
         self.encode_in(value, Style::Standard)
     }
 
@@ -219,9 +220,9 @@ impl Parsed {
     ///
     /// # Errors
     /// As [`encode`](Self::encode).
-    pub fn encode_strings_as_bytes(&self, value: &Value) -> Result<Vec<u8>, String> {
+    pub fn encode_strings_as_bytes(&self, value: &Value) -> Result<Vec<u8>, Error> {
         match self {
-            Self::Avro(schema) => schema.encode_strings_as_bytes(value).map_err(|error| error.to_string()),
+            Self::Avro(schema) => schema.encode_strings_as_bytes(value).map_err(|error| failure!("{error}")),
             Self::Json(_) | Self::Protobuf(_) => self.encode(value),
         }
     }
@@ -231,16 +232,16 @@ impl Parsed {
     ///
     /// # Errors
     /// As [`encode`](Self::encode).
-    pub fn encode_readable(&self, value: &Value) -> Result<Vec<u8>, String> {
+    pub fn encode_readable(&self, value: &Value) -> Result<Vec<u8>, Error> {
         self.encode_in(value, Style::Readable)
     }
 
-    fn encode_in(&self, value: &Value, style: Style) -> Result<Vec<u8>, String> {
+    fn encode_in(&self, value: &Value, style: Style) -> Result<Vec<u8>, Error> {
         let encoded = match self {
             Self::Avro(schema) => schema.encode(value, style),
             Self::Json(schema) => schema.encode(value),
             Self::Protobuf(schema) => schema.encode(value, style),
         };
-        encoded.map_err(|error| error.to_string())
+        encoded.map_err(|error| failure!("{error}"))
     }
 }

@@ -31,6 +31,7 @@ use crate::records::{self, HighestId, Key, Release, SchemaValue, SharedFrom, Sub
 use crate::schema::SchemaId;
 use crate::state::Definition;
 use crate::subject;
+use coreline_formats::Error;
 use coreline_formats::ids::{LEADER_EPOCHS_OF_LOST_SCHEMAS, LEADER_EPOCHS_OF_RESTORE};
 use coreline_formats::log::local_schema_logs::RANGES;
 use coreline_formats::log::schema_ids::RegistryTrouble;
@@ -364,7 +365,7 @@ impl Registry {
         key: &Key,
         value: Option<&[u8]>,
         timestamp_ms: Option<i64>,
-    ) -> Result<Warning, String> {
+    ) -> Result<Warning, Error> {
         let log = layer.log;
         let Some(local) = &mut self.local else {
             assert_eq!(log, Log::Main, "the registry has no local log");
@@ -503,7 +504,7 @@ impl Registry {
     }
 
     /// Sets or ends a hidden version.
-    fn set_hidden(&mut self, layer: Layer, of: &SubjectVersion, value: Option<SchemaValue>) -> Result<Warning, String> {
+    fn set_hidden(&mut self, layer: Layer, of: &SubjectVersion, value: Option<SchemaValue>) -> Result<Warning, Error> {
         let local = self.local_mut();
         if let Some(previous) = local.hidden.get_mut(of).and_then(|hidden| hidden.remove(&layer)) {
             if !local.is_history(layer.log) && value.as_ref().is_none_or(|value| value.id != previous) {

@@ -20,6 +20,7 @@ use super::records::{self, Config, Deletion, HighestId, Key, ModeValue, SchemaVa
 use super::schema::SchemaId;
 use super::schema_memory_limit::Budget;
 use super::subject;
+use coreline_formats::{Error, failure};
 use local_log::{Layer, LocalLogs};
 use settings::Settings;
 use std::collections::{BTreeMap, BTreeSet};
@@ -100,7 +101,7 @@ impl Registry {
     ///
     /// # Errors
     /// The record is not understood, and the log should name it. Unless its type is unknown, it fails its subject.
-    pub fn apply(&mut self, key: Option<&[u8]>, value: Option<&[u8]>) -> Result<(), String> {
+    pub fn apply(&mut self, key: Option<&[u8]>, value: Option<&[u8]>) -> Result<(), Error> {
         self.apply_record(key, value, None).map(drop)
     }
 
@@ -113,7 +114,7 @@ impl Registry {
         key: Option<&[u8]>,
         value: Option<&[u8]>,
         timestamp_ms: Option<i64>,
-    ) -> Result<Warning, String> {
+    ) -> Result<Warning, Error> {
         self.apply_from((Log::Main, 0), key, value, timestamp_ms)
     }
 
@@ -130,7 +131,7 @@ impl Registry {
         key: Option<&[u8]>,
         value: Option<&[u8]>,
         timestamp_ms: Option<i64>,
-    ) -> Result<Warning, String> {
+    ) -> Result<Warning, Error> {
         if let Some(local) = self.local.as_mut().filter(|_| log == Log::Main) {
             local.source_next = offset.saturating_add(1);
         }
@@ -142,16 +143,16 @@ impl Registry {
         let value = value.filter(|value| !value.is_empty());
         let key = match Key::parse(bytes) {
             Ok(Some(key)) => key,
-            Ok(None) => return Err(format!("the key {} is not supported", shown(&String::from_utf8_lossy(bytes)))),
+            Ok(None) => return Err(failure!("the key {} is not supported", shown(&String::from_utf8_lossy(bytes)))),
             Err(why) => {
-                self.note_unreadable_key(log, bytes, value, &why);
+                self.note_unreadable_key(log, bytes, value, why.message());
                 // A tombstone has nothing to lose.
                 return value.map_or(Ok(None), |_| Err(why));
             }
         };
         let layer = Layer::new(log, if log == Log::Main { 0 } else { records::turn_of(bytes) });
         let applied = self.merge(layer, &key, value, timestamp_ms);
-        let applied = applied.map_err(|why| format!("{}: {why}", shown(&String::from_utf8_lossy(bytes))));
+        let applied = applied.map_err(|why| why.about(shown(&String::from_utf8_lossy(bytes))));
         if let Key::Schema(of) = &key {
             self.reserve(log, of, value.filter(|_| applied.is_err()));
         }
@@ -189,7 +190,7 @@ impl Registry {
         key: &Key,
         value: Option<&[u8]>,
         timestamp_ms: Option<i64>,
-    ) -> Result<Warning, String> {
+    ) -> Result<Warning, Error> {
         let log = layer.log;
         match (key, value) {
             (Key::Schema(of), Some(value)) => {
@@ -248,7 +249,7 @@ impl Registry {
         of: &SubjectVersion,
         value: SchemaValue,
         timestamp_ms: Option<i64>,
-    ) -> Result<Warning, String> {
+    ) -> Result<Warning, Error> {
         let SchemaValue { id, schema_type, references, metadata, rule_set, schema, deleted, unknown, .. } = value;
         let definition = Definition::new(schema_type, schema.into(), references, metadata, rule_set);
         let warning = self.check_id(layer, (of, of), id, &definition)?;
@@ -280,9 +281,9 @@ impl Registry {
         (of, holder): (&SubjectVersion, &SubjectVersion),
         id: SchemaId,
         definition: &Definition,
-    ) -> Result<Warning, String> {
+    ) -> Result<Warning, Error> {
         if id.0 < 0 {
-            return Err(format!("{of} has the id {}: expected a positive one", id.0));
+            return Err(failure!("{of} has the id {}: expected a positive one", id.0));
         }
         let Some((other, known)) = self.schemas.conflict(holder, id, definition) else {
             let encrypted = definition.property(ENCRYPTED_PROPERTY);
@@ -302,7 +303,7 @@ impl Registry {
                     "{of} gets the type, references, metadata and rules of {other}, which has the same id"
                 )))
             },
-            Err,
+            |why| Err(why.into()),
         )
     }
 

@@ -10,6 +10,7 @@ use crate::records::SubjectVersion;
 use crate::schema::{Reference, RestError, SchemaId};
 use crate::schema_memory_limit::Counted;
 use crate::subject;
+use coreline_formats::{Error, failure};
 use std::sync::Arc;
 
 /// The most schemas that one may refer to, directly or not.
@@ -51,7 +52,7 @@ impl Registry {
         }
         let definition = &schema.definition;
         let invalid = |why: String| invalid_schema(format!("schema {} cannot be parsed: {why}", id.0));
-        let references = self.resolve(within, &definition.references).map_err(invalid)?;
+        let references = self.resolve(within, &definition.references).map_err(|why| invalid(why.into_message()))?;
         let parsed = self.budget.parse(definition.kind, &definition.text, &references, beside)?;
         let parsed = Arc::new(parsed.map_err(|error| invalid(error.to_string()))?);
         self.schemas.note_parsed(schema, self.budget.keep(&parsed));
@@ -86,7 +87,7 @@ impl Registry {
     ///
     /// # Errors
     /// Something is missing, refers to itself, or there is too much. The error names the reference.
-    pub(crate) fn resolve(&self, within: &str, references: &[Reference]) -> Result<Vec<Referenced>, String> {
+    pub(crate) fn resolve(&self, within: &str, references: &[Reference]) -> Result<Vec<Referenced>, Error> {
         let mut found = Vec::new();
         self.collect(within, references, &mut Vec::new(), &mut found)?;
         Ok(found)
@@ -99,13 +100,13 @@ impl Registry {
         references: &'a [Reference],
         path: &mut Vec<&'a Reference>,
         found: &mut Vec<Referenced>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         for reference in references {
             if found.iter().any(|known| known.name == reference.name) {
                 continue;
             }
             let Reference { name, subject, version } = reference;
-            let wrong = |why: &str| format!("the reference {name} to version {version} of subject {subject} {why}");
+            let wrong = |why: &str| failure!("the reference {name} to version {version} of subject {subject} {why}");
             if path.contains(&reference) {
                 return Err(wrong("is circular"));
             }

@@ -8,6 +8,7 @@ use super::{Log, Registry};
 use crate::records::{HighestId, Key, SchemaValue, parse_value, shown};
 use crate::schema::{RestError, SchemaId};
 use crate::subject;
+use coreline_formats::Error;
 use coreline_formats::log::schema_ids::RegistryTrouble;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -45,7 +46,7 @@ fn refusal(scope: &str, why: &str) -> RestError {
 
 impl Unreadable {
     /// Notes the record that decides about a key, with what is wrong with it.
-    pub(super) fn note(&mut self, key: &Key, value: Option<&[u8]>, why: Option<&String>) {
+    pub(super) fn note(&mut self, key: &Key, value: Option<&[u8]>, why: Option<&Error>) {
         let scope = match key {
             Key::HighestId(context) => context,
             key => key.subject().map_or(subject::DEFAULT, |subject| subject),
@@ -53,7 +54,7 @@ impl Unreadable {
         if let Some(why) = why {
             let schema = value.filter(|_| matches!(key, Key::Schema(_)));
             let is_clash = schema.is_some_and(|value| parse_value::<SchemaValue>(value).is_ok_and(|it| it.id.0 >= 0));
-            let fault = Fault { why: why.clone(), id: schema.and_then(id_in), is_clash };
+            let fault = Fault { why: why.to_string(), id: schema.and_then(id_in), is_clash };
             self.records.entry(scope.into()).or_default().insert(key.clone(), fault);
         } else if let Some(records) = self.records.get_mut(scope) {
             records.remove(key);

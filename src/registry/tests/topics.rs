@@ -3,6 +3,7 @@
 use super::{A, TestBed, avro_record, canonical};
 use crate::records::{is_noop, noop};
 use crate::{Registry, SchemaId, TopicRecord};
+use coreline_formats::Error;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -10,7 +11,7 @@ fn record(key: &str, value: Option<&str>) -> TopicRecord {
     TopicRecord { key: key.into(), value: value.map(Into::into) }
 }
 
-fn apply(registry: &mut Registry, key: &str, value: &str) -> Result<(), String> {
+fn apply(registry: &mut Registry, key: &str, value: &str) -> Result<(), Error> {
     registry.apply(Some(key.as_bytes()), Some(value.as_bytes()))
 }
 
@@ -184,7 +185,7 @@ fn records_that_nobody_understands_change_nothing() {
         (r#"{"keytype":"MODE","magic":0}"#, r#"{"mode":"FORWARD"}"#, "READWRITE"),
     ] {
         let refused = apply(&mut registry, key, value).expect_err(key);
-        assert!(refused.contains(why), "{refused} does not name {why}");
+        assert!(refused.message().contains(why), "{refused} does not name {why}");
     }
     assert!(registry.apply(None, None).is_err());
     assert_eq!(registry.subjects_of(SchemaId(1)), ["a"]);

@@ -3,6 +3,7 @@
 
 use super::ber::Value;
 use super::{KeyEntry, StoredKey};
+use coreline_formats::{Error, failure};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 
@@ -24,7 +25,7 @@ fn sections(text: &str) -> impl Iterator<Item = (&str, &str)> {
 }
 
 /// Decodes the body of a section, without its headers (`Name: value`).
-fn decode(body: &str) -> Result<Vec<u8>, String> {
+fn decode(body: &str) -> Result<Vec<u8>, Error> {
     let lines = body.split(['\r', '\n']).filter(|line| !line.contains(':'));
     // A backslash is left of a continuation line that was not in a properties file.
     let digits: String = lines.flat_map(str::chars).filter(|c| !c.is_ascii_whitespace() && *c != '\\').collect();
@@ -32,11 +33,11 @@ fn decode(body: &str) -> Result<Vec<u8>, String> {
     // Whatever the section is: the library decodes keys in constant time.
     let text = format!("-----BEGIN PRIVATE KEY-----\n{digits}{padding}\n-----END PRIVATE KEY-----\n");
     let decoded = PrivatePkcs8KeyDer::from_pem_slice(text.as_bytes());
-    decoded.map(|der| der.secret_pkcs8_der().to_vec()).map_err(|_| "expected Base64 between BEGIN and END".to_owned())
+    decoded.map(|der| der.secret_pkcs8_der().to_vec()).map_err(|_| "expected Base64 between BEGIN and END".into())
 }
 
 /// Decodes the certificates of a text.
-pub(super) fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+pub(super) fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
     let certificate = |(label, body)| match label {
         "CERTIFICATE" | "X509 CERTIFICATE" => Some(decode(body)),
         "TRUSTED CERTIFICATE" => decode(body).map(|der| without_trust_settings(&der)).transpose(),
@@ -54,15 +55,15 @@ fn without_trust_settings(der: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Reads the key and the certificates of a text.
-pub(super) fn key_entry(text: &str) -> Result<KeyEntry, String> {
+pub(super) fn key_entry(text: &str) -> Result<KeyEntry, Error> {
     let mut keys = sections(text).filter(|(label, _)| label.ends_with("PRIVATE KEY"));
     let (label, body) = keys.next().ok_or("expected a private key")?;
     if keys.next().is_some() {
-        return Err("expected one private key, found several".to_owned());
+        return Err("expected one private key, found several".into());
     }
     if body.contains("Proc-Type:") {
         let convert = "openssl pkcs8 -topk8 -in OLD -out NEW";
-        return Err(format!("the key is encrypted in OpenSSL's traditional format. Convert it: {convert}"));
+        return Err(failure!("the key is encrypted in OpenSSL's traditional format. Convert it: {convert}"));
     }
     let der = decode(body)?;
     let key = if label == "ENCRYPTED PRIVATE KEY" { StoredKey::Encrypted(der) } else { StoredKey::Plain(der) };

@@ -37,7 +37,7 @@ fn assert_has_node(name: &str, store: &Store, file: &[u8]) {
 }
 
 fn error(store: &Store, file: &[u8]) -> String {
-    read_keys(store, Some(file)).err().expect("an error")
+    read_keys(store, Some(file)).err().expect("an error").into_message()
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn trust_stores_give_their_trusted_certificates() {
     }
     for (file, password) in [(TRUST_JKS, "wrong"), (TRUST_P12, "wrong"), (TRUST_P12, "")] {
         let said = read_trusted(&store(password, ""), Some(file)).expect_err("not the password");
-        assert!(said.starts_with("ssl.truststore.password: "), "{said}");
+        assert!(said.message().starts_with("ssl.truststore.password: "), "{said}");
     }
 }
 

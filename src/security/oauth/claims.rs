@@ -192,6 +192,7 @@ mod tests {
     use super::*;
     use crate::oauth::signed_token::unsigned;
     use crate::oauth::test_provider::Provider;
+    use coreline_formats::{Error, failure};
     use serde_json::json;
 
     /// The time in all tests, in seconds.
@@ -208,8 +209,10 @@ mod tests {
     }
 
     /// Returns the name of the client, or the reason and what the client is told.
-    fn outcome(checked: Result<AccessToken, TokenRefusal>) -> Result<String, String> {
-        checked.map(|token| token.user).map_err(|refusal| refusal.why + &refusal.scope.unwrap_or_default())
+    fn outcome(checked: Result<AccessToken, TokenRefusal>) -> Result<String, Error> {
+        checked
+            .map(|token| token.user)
+            .map_err(|refusal| failure!("{}{}", refusal.why, refusal.scope.unwrap_or_default()))
     }
 
     fn signed_rules() -> SignedRules {
@@ -269,7 +272,7 @@ mod tests {
             let checked = outcome(rules.check(&provider.token(&with(changes.clone())), &keys, NOW * 1000));
             match (&checked, expected) {
                 (Ok(user), Ok(expected)) => assert_eq!(user, expected, "{changes}"),
-                (Err(why), Err(expected)) => assert!(why.contains(expected), "{changes}: {why}"),
+                (Err(why), Err(expected)) => assert!(why.message().contains(expected), "{changes}: {why}"),
                 _ => panic!("{changes}: {checked:?}"),
             }
         }
@@ -322,7 +325,7 @@ mod tests {
             let checked = outcome(rules.check(&token, NOW * 1000));
             match (&checked, expected) {
                 (Ok(user), Ok(expected)) => assert_eq!(user, expected, "{changes}"),
-                (Err(why), Err(expected)) => assert!(why.contains(expected), "{changes}: {why}"),
+                (Err(why), Err(expected)) => assert!(why.message().contains(expected), "{changes}: {why}"),
                 _ => panic!("{changes}: {checked:?}"),
             }
         }

@@ -21,7 +21,8 @@ impl Exchange for TokenExchange {
         let malformed = || Refusal::because("the first message of OAUTHBEARER is malformed");
         let ClientMessage { authorization, token } = ClientMessage::read(message).ok_or_else(malformed)?;
         let checked = users.access_token(token).and_then(|client| {
-            let groups = users.roles().groups_in(&client.claims).map_err(TokenRefusal::because)?;
+            let groups =
+                users.roles().groups_in(&client.claims).map_err(|why| TokenRefusal::because(why.into_message()))?;
             Ok((client, groups))
         });
         let (client, groups) = match checked {

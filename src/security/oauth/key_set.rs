@@ -9,6 +9,7 @@ use super::signed_token::SignedToken;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use coreline_formats::text;
+use coreline_formats::{Error, failure};
 use ring::signature::{
     ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, ED25519, RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_2048_8192_SHA384,
     RSA_PKCS1_2048_8192_SHA512, RSA_PSS_2048_8192_SHA256, RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512,
@@ -68,8 +69,8 @@ impl KeySet {
     ///
     /// # Errors
     /// The text has another form.
-    pub fn parse(bytes: &[u8]) -> Result<Self, String> {
-        let invalid = |why: String| format!("expected a JSON Web Key Set: {why}");
+    pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
+        let invalid = |why: String| failure!("expected a JSON Web Key Set: {why}");
         let json = text::decode(bytes).map_err(|error| invalid(error.to_string()))?;
         let written: WrittenSet = serde_json::from_str(&json).map_err(|error| invalid(error.to_string()))?;
         let keys = written.keys.into_iter().filter_map(|key| Key::read(serde_json::from_value(key).ok()?));
@@ -256,7 +257,7 @@ mod tests {
         assert!(KeySet::parse(b"{\"keys\":[1]}").is_ok_and(|keys| keys.is_empty()));
         for (text, expected) in [("", "expected a JSON"), ("{}", "missing field `keys`")] {
             let error = KeySet::parse(text.as_bytes()).expect_err(text);
-            assert!(error.contains(expected), "{text}: {error}");
+            assert!(error.message().contains(expected), "{text}: {error}");
         }
         assert!(KeySet::parse(format!("\u{feff}{BY_OPENSSL}").as_bytes()).is_ok(), "as some editors write it");
     }

@@ -5,6 +5,7 @@ use crate::secret::Secret;
 use crate::server_login::LOGGED_CHARS;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use coreline_formats::{Error, failure};
 use serde_json::Value;
 use std::fmt::Write as _;
 
@@ -71,13 +72,13 @@ pub struct IssuedToken {
 ///
 /// # Errors
 /// There is no token that can be used. The message has none either.
-pub fn read_answer(status: u16, body: &[u8]) -> Result<IssuedToken, String> {
+pub fn read_answer(status: u16, body: &[u8]) -> Result<IssuedToken, Error> {
     let answer: Value = serde_json::from_slice(body).unwrap_or_default();
     if !matches!(status, 200 | 201) {
         let part = |name: &str| answer.get(name).and_then(Value::as_str).unwrap_or_default();
         let why = [part("error"), part("error_description")].join(" ");
         let why: String = why.trim().chars().take(LOGGED_CHARS).collect();
-        return Err(format!("it returned HTTP status {status} {why:?}"));
+        return Err(failure!("it returned HTTP status {status} {why:?}"));
     }
     let find = |name: &str| answer.get(name)?.as_str().map(str::trim).filter(|token| !token.is_empty());
     let token = find("access_token").or_else(|| find("id_token")).ok_or("its response has no access_token")?;
@@ -135,7 +136,10 @@ mod tests {
             (200, r#"{"access_token":"secret"}"#, "not a JSON Web Token"),
         ] {
             let why = read_answer(status, body.as_bytes()).expect_err(expected);
-            assert!(why.contains(expected) && !why.contains("secret") && why.len() < 300, "{why}");
+            assert!(
+                why.message().contains(expected) && !why.message().contains("secret") && why.message().len() < 300,
+                "{why}"
+            );
         }
     }
 

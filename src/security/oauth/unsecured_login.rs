@@ -7,6 +7,7 @@
 
 use super::signed_token::{Claims, unsigned};
 use crate::secret::Secret;
+use coreline_formats::{Error, failure};
 use serde_json::{Number, Value, json};
 use std::collections::BTreeMap;
 
@@ -27,7 +28,7 @@ impl UnsecuredLogin {
     ///
     /// # Errors
     /// An option has no valid value, or none is the client's name.
-    pub fn read(options: &BTreeMap<String, Secret>) -> Result<Self, String> {
+    pub fn read(options: &BTreeMap<String, Secret>) -> Result<Self, Error> {
         let mut claims = Claims::new();
         for (option, value) in options {
             let Some(name) = option.strip_prefix(OPTIONS) else { continue };
@@ -36,14 +37,14 @@ impl UnsecuredLogin {
                 (name, Value::from(value))
             } else if let Some(name) = name.strip_prefix("NumberClaim_") {
                 let number = value.trim().parse().ok().and_then(Number::from_f64);
-                (name, Value::Number(number.ok_or_else(|| format!("{option}: expected a number"))?))
+                (name, Value::Number(number.ok_or_else(|| failure!("{option}: expected a number"))?))
             } else if let Some(name) = name.strip_prefix("ListClaim_") {
                 (name, list(&value))
             } else {
                 continue;
             };
             if ["", "exp", "iat"].contains(&name) {
-                return Err(format!("{option}: expected the name of a claim, but neither exp nor iat"));
+                return Err(failure!("{option}: expected the name of a claim, but neither exp nor iat"));
             }
             claims.insert(name.to_owned(), value);
         }
@@ -53,10 +54,10 @@ impl UnsecuredLogin {
         };
         let user = text("PrincipalClaimName").unwrap_or_else(|| "sub".to_owned());
         if claims.get(&user).and_then(Value::as_str).is_none_or(|user| user.trim().is_empty()) {
-            return Err(format!("expected the client's name in {OPTIONS}StringClaim_{user}"));
+            return Err(failure!("expected the client's name in {OPTIONS}StringClaim_{user}"));
         }
         let seconds = text("LifetimeSeconds").map_or(Ok(SECONDS), |text| text.parse());
-        let seconds = seconds.map_err(|_| format!("{OPTIONS}LifetimeSeconds: expected a number"))?;
+        let seconds = seconds.map_err(|_| failure!("{OPTIONS}LifetimeSeconds: expected a number"))?;
         Ok(Self { claims, seconds })
     }
 
@@ -85,7 +86,7 @@ mod tests {
     use crate::oauth::claims::UnsecuredRules;
     use crate::oauth::signed_token::SignedToken;
 
-    fn read(options: &str) -> Result<UnsecuredLogin, String> {
+    fn read(options: &str) -> Result<UnsecuredLogin, Error> {
         UnsecuredLogin::read(&JaasEntry::parse(&format!("M required {options};")).expect("valid").options)
     }
 
@@ -118,7 +119,7 @@ mod tests {
             ("unsecuredLoginStringClaim_sub=a unsecuredLoginLifetimeSeconds=long", "LifetimeSeconds"),
         ] {
             let error = read(options).expect_err(expected);
-            assert!(error.contains(expected), "{options}: {error}");
+            assert!(error.message().contains(expected), "{options}: {error}");
         }
     }
 }

@@ -212,7 +212,8 @@ impl TokenLogin {
         settings.class("sasl.oauthbearer.jwt.retriever.class", &retrievers)?;
         let asks = || settings.asks_for(unsecured_login::OPTIONS, TOKEN_URL);
         if class.map_or_else(asks, |class| class == classes[1]) {
-            let login = UnsecuredLogin::read(&settings.options).map_err(|why| SettingError::new(JAAS, why))?;
+            let login =
+                UnsecuredLogin::read(&settings.options).map_err(|why| SettingError::new(JAAS, why.into_message()))?;
             let extensions = settings.extensions(&format!("{}Extension_", unsecured_login::OPTIONS))?;
             return Ok(Self { source: TokenSource::Unsecured(login), extensions });
         }

@@ -16,6 +16,7 @@ use coreline_formats::log::segment::FileKind;
 use coreline_formats::log::txn_index;
 use coreline_formats::log::txn_index::{AbortedTxn, Entries, FileNote};
 use coreline_formats::log::txn_marker::read_marker;
+use coreline_formats::{Error, failure};
 use coreline_io::{IoErrorKind, IoResult};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -60,7 +61,7 @@ impl Indexes {
             let bytes = match bytes {
                 Ok(bytes) => bytes,
                 Err(why) => {
-                    self.suspect_txn_index(partition, base, generation, &why);
+                    self.suspect_txn_index(partition, base, generation, why.message());
                     return Ok(None);
                 }
             };
@@ -73,7 +74,7 @@ impl Indexes {
     }
 
     /// Returns the transaction index of a sealed segment that has one, or else what is wrong with the file.
-    async fn txn_index_bytes(&self, partition: &Partition, base: i64) -> Result<Bytes, String> {
+    async fn txn_index_bytes(&self, partition: &Partition, base: i64) -> Result<Bytes, Error> {
         let path = self.files.segment_path(partition, base, FileKind::TxnIndex);
         if let Some(bytes) = self.files.index(&path) {
             return Ok(bytes);
@@ -82,10 +83,10 @@ impl Indexes {
         let (generation, note) = partition.with(|log| (log.segments.generation(), note(log))).unzip();
         let bytes = Bytes::from(self.files.read(&path).await.map_err(|e| e.to_string())?);
         if !txn_index::decode(&bytes, Offset(base)).1 {
-            return Err("its entries are out of order, or do not belong to this segment".to_owned());
+            return Err("its entries are out of order, or do not belong to this segment".into());
         }
         if note.flatten().is_some_and(|note| !note.fits(&bytes)) {
-            return Err(format!("it does not match {TXN_INDEXES_FILE}"));
+            return Err(failure!("it does not match {TXN_INDEXES_FILE}"));
         }
         if generation == partition.with(|log| log.segments.generation()) {
             self.files.keep_index(path, bytes.clone());

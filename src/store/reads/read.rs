@@ -25,6 +25,7 @@ use coreline_formats::log::index::OffsetEntry;
 use coreline_formats::log::known_gaps::GAPS_FILE;
 use coreline_formats::log::segment::FileKind;
 use coreline_formats::log::txn_index::AbortedTxn;
+use coreline_formats::{Error, failure};
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::rc::Rc;
@@ -91,7 +92,7 @@ impl SegmentScan {
     }
 
     /// Checks the offsets of the next batch. If they overlap with those of a batch that has skipped some, that one is to blame.
-    fn check_offsets(&mut self, header: &RecordBatchHeader, end_offset: i64) -> Result<(), String> {
+    fn check_offsets(&mut self, header: &RecordBatchHeader, end_offset: i64) -> Result<(), Error> {
         let base = header.base_offset.0;
         let expected = self.expected;
         if base < expected
@@ -101,7 +102,7 @@ impl SegmentScan {
             self.next_offset = before.offset;
         }
         if base < expected || base.saturating_add(header.last_offset_delta.into()) >= end_offset {
-            return Err(format!("a batch has base offset {base}, expected offsets in {expected}..{end_offset}"));
+            return Err(failure!("a batch has base offset {base}, expected offsets in {expected}..{end_offset}"));
         }
         Ok(())
     }
@@ -493,7 +494,7 @@ impl Reader {
                 continue;
             }
             let header = header.map_err(|e| damaged(path, at, &e.to_string()))?;
-            found.check_offsets(&header, cold.end_offset).map_err(|what| damaged(path, at, &what))?;
+            found.check_offsets(&header, cold.end_offset).map_err(|what| damaged(path, at, what.message()))?;
             if header.last_offset().0 < offset {
                 found.skip(&header);
                 continue;

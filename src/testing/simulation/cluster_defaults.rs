@@ -8,6 +8,7 @@ use crate::scenario::Scenario;
 use crate::small_cluster::{Cluster, lost, scenario, with_cluster_of};
 use crate::topics::ServerNumber;
 use coreline_config::shared_defaults::{BrokerDefaults, differences};
+use coreline_formats::Error;
 use coreline_node::fatal::ExitReason;
 use std::collections::BTreeMap;
 
@@ -36,7 +37,7 @@ async fn differing(cluster: &mut Cluster) -> Vec<&'static str> {
         let ask = async |world: &_| {
             let connection = Connection::open_to(world, "admin", server).await.map_err(lost)?;
             let response = connection.call(4, &BrokerDefaults::request(id), REQUEST_TIMEOUT).await.map_err(lost)?;
-            BrokerDefaults::from_response(&response)
+            BrokerDefaults::from_response(&response).map_err(Error::into_message)
         };
         all.insert(id, cluster.until("describe the defaults", ask).await);
     }

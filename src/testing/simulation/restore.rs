@@ -20,8 +20,10 @@ use coreline_backup::{Archive, Backup, Limits, Nodes, Plan, Rebuild, incarnation
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::log::partition_metadata;
-use coreline_tiering::{Bucket, Incarnation, Origin, TierError, rehearsal};
+use coreline_tiering::TierError;
+use coreline_tiering::{Bucket, Incarnation, Origin, rehearsal};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
@@ -84,7 +86,7 @@ async fn changeable_objects(world: &World, archive: &Archive) -> String {
 async fn await_backup(hosts: &mut Hosts, archive: &Archive) {
     let mut seen = BTreeSet::new();
     let is_third = async || {
-        seen.insert(archive.head().await?.and_then(|(head, _)| head.latest).map(|latest| latest.index));
+        seen.insert(archive.head().await.map_err(text)?.and_then(|(head, _)| head.latest).map(|latest| latest.index));
         if seen.len() > 2 { Ok(()) } else { Err(format!("the backups are {seen:?}")) }
     };
     hosts.until("take a backup", is_third).await;
@@ -101,31 +103,36 @@ fn nodes(world: &World) -> Nodes {
     }
 }
 
+fn text(error: impl Display) -> String {
+    error.to_string()
+}
+
 async fn restore(world: &World, hosts: &mut Hosts, archive: &Archive, is_rehearsal: bool) -> Result<(), String> {
-    let text = |error: TierError| error.to_string();
     let bucket = Bucket::of_owner(bucket::of_operator(world)).await.map_err(text)?.ok_or("the store has no owner")?;
     let now_ms = world.client.wall_ms();
     let (head, backup) = loop {
-        let (mut head, version) = archive.head().await?.ok_or("there is no head")?;
-        let backup = archive.backup(head.latest.ok_or("there is no backup")?.index).await??;
-        head.begin_restore(&backup.image()?, nodes(world), now_ms, world.rng().next_u64());
+        let (mut head, version) = archive.head().await.map_err(text)?.ok_or("there is no head")?;
+        let backup =
+            archive.backup(head.latest.ok_or("there is no backup")?.index).await.map_err(text)?.map_err(text)?;
+        head.begin_restore(&backup.image().map_err(text)?, nodes(world), now_ms, world.rng().next_u64());
         head.restore.iter_mut().for_each(|plan| plan.finished = plan.nodes.ids());
         // A write of the old cluster may still be under way.
-        if is_rehearsal || archive.put_head(&head, Some(version)).await?.is_some() {
+        if is_rehearsal || archive.put_head(&head, Some(version)).await.map_err(text)?.is_some() {
             break (head, backup);
         }
     };
-    let (old, (plan, latest)) = (backup.image()?, head.restore.zip(head.latest).expect("it has begun"));
-    let mut new = plan.image(&old)?;
+    let (old, (plan, latest)) = (backup.image().map_err(text)?, head.restore.zip(head.latest).expect("it has begun"));
+    let mut new = plan.image(&old).map_err(text)?;
     if is_rehearsal {
-        trash::restore(&mut new, &[], i64::MAX)?;
+        trash::restore(&mut new, &[], i64::MAX).map_err(text)?;
         rehearsal::convert(
             &mut new,
             1,
             backup.chains.iter().filter_map(|(id, chain)| Some((*id, chain.tiered?.start))),
         );
     } else {
-        trash::restore(&mut new, &head.additions.trashed_before_restore, now_ms.saturating_sub(latest.time_ms))?;
+        trash::restore(&mut new, &head.additions.trashed_before_restore, now_ms.saturating_sub(latest.time_ms))
+            .map_err(text)?;
         bucket.take_for_restore(Incarnation::of(&new), now_ms).await.map_err(text)?;
     }
     for (id, chain) in backup.chains.iter().filter(|(_, chain)| chain.tiered.is_some() && !is_rehearsal) {
@@ -174,7 +181,8 @@ async fn replicas(
         let mut rebuild = Rebuild::new(plan, image, *id, chain).with_limits(Limits::of(backup, image));
         let mut files = vec![("partition.metadata".to_owned(), partition_metadata::encode(id.topic).into_bytes())];
         for chunk in &chain.chunks {
-            files.extend(rebuild.add(&archive.chunk(chunk).await??)?);
+            let bytes = archive.chunk(chunk).await.map_err(text)?.map_err(text)?;
+            files.extend(rebuild.add(&bytes).map_err(text)?);
         }
         for (name, bytes) in files.into_iter().chain(rebuild.finish()) {
             all.entry(Path::new(dir).join(image.partition_name(*id)).join(name)).or_default().extend(bytes);

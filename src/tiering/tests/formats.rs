@@ -124,7 +124,7 @@ fn a_corrupt_local_batch_is_not_uploaded() {
     *records.last_mut().expect("bytes") ^= 1;
     let batches = Batches { records: records.into(), ..Batches::default() };
     let added = ObjectBuilder::default().add(&batches, 2, &async || {}).now_or_never().expect("no pause");
-    assert!(added.is_err_and(|error| error.contains("offset 0")));
+    assert!(added.is_err_and(|error| error.message().contains("offset 0")));
 }
 
 #[test]

@@ -12,6 +12,7 @@ use crate::app::{App, Work};
 use crate::request::Asked;
 use coreline_client::check_code;
 use coreline_client::each_node::{brokers, on_each};
+use coreline_formats::Error;
 use coreline_formats::log::partition_metadata::decode_id;
 use coreline_formats::protocol::describe_client_metrics::{DescribeClientMetricsRequest, PushingClient};
 use coreline_formats::protocol::describe_connections::DescribeConnectionsRequest;
@@ -151,7 +152,7 @@ fn last_push(client: &PushingClient) -> String {
 }
 
 /// Returns one row for each broker.
-fn seen_by_brokers(work: &Work, client: &PushingClient) -> Result<Vec<[Html; 5]>, String> {
+fn seen_by_brokers(work: &Work, client: &PushingClient) -> Result<Vec<[Html; 5]>, Error> {
     let mut nodes = brokers(&work.access, &[])?;
     nodes.retain(|broker| !broker.is_fenced);
     let is_same = |id: &str, principal: &str, address: &str| {
@@ -169,9 +170,9 @@ fn seen_by_brokers(work: &Work, client: &PushingClient) -> Result<Vec<[Html; 5]>
             |of: fn(RatesRow) -> f64| rates.map(of).map_or_else(|| "–".to_owned(), |rate| number(rate.round() as i64));
         Ok([open.to_string(), rate(|r| r.requests), rate(|r| r.received_bytes), rate(|r| r.sent_bytes)])
     });
-    let row = |(id, row): (i32, Result<[String; 4], String>)| {
+    let row = |(id, row): (i32, Result<[String; 4], Error>)| {
         let [open, requests, received, sent] =
-            row.unwrap_or_else(|why| [why, String::new(), String::new(), String::new()]);
+            row.unwrap_or_else(|why| [why.into_message(), String::new(), String::new(), String::new()]);
         [id.to_string(), open, requests, received, sent].map(|text| html! { (text) })
     };
     Ok(nodes.iter().map(|broker| broker.id).zip(rows).map(row).collect())

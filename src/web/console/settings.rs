@@ -7,8 +7,9 @@ use crate::app::{App, Work};
 use crate::request::Asked;
 use coreline_client::each_node::brokers;
 use coreline_client::settings::{Extra, Kind, show_in_effect};
-use coreline_client::{Admin, Trouble, check_code};
+use coreline_client::{Admin, check_code};
 use coreline_connection::Client;
+use coreline_formats::Error;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use maud::{Html, html};
@@ -35,7 +36,7 @@ impl Setting {
     }
 }
 
-pub(super) fn describe(client: &mut Client, kind: Kind, name: &str) -> Result<Vec<Setting>, Trouble> {
+pub(super) fn describe(client: &mut Client, kind: Kind, name: &str) -> Result<Vec<Setting>, Error> {
     let mut results = Admin::new(client).describe_configs(kind, &[name], Some(&[]), Extra::Documentation)?;
     let mut found = results.pop().ok_or("the DescribeConfigs response has no result")?;
     check_code(found.error_code, found.error_message.as_ref())?;

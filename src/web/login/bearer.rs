@@ -2,6 +2,7 @@
 
 use coreline_client::now_ms;
 use coreline_config::BrokerConfig;
+use coreline_formats::Error;
 use coreline_io::Blocking;
 use coreline_node::security::issuer_keys::IssuerKeys;
 use coreline_security::oauth::AccessToken;
@@ -13,9 +14,9 @@ use tokio::time::sleep;
 /// Why a token does not authenticate its sender, for the log.
 #[derive(Debug)]
 pub(super) enum Rejection {
-    Invalid(String),
+    Invalid(Error),
     /// The provider's keys are not available, so the token may well be valid.
-    NoKeys(String),
+    NoKeys(Error),
 }
 
 /// The rules of one listener.
@@ -37,7 +38,7 @@ impl Validator {
                 rules.check(token, &keys, now_ms())
             }
         };
-        checked.map_err(|refusal| Rejection::Invalid(refusal.why))
+        checked.map_err(|refusal| Rejection::Invalid(refusal.why.into()))
     }
 }
 
@@ -68,7 +69,7 @@ impl BearerTokens {
 
     /// Returns what a valid token says about its user. A request that a proxy has forwarded is not local.
     pub(super) async fn user_of(&self, token: &str, is_forwarded: bool) -> Result<AccessToken, Rejection> {
-        let mut rejection = Rejection::Invalid("no listener accepts signed OAUTHBEARER tokens".to_owned());
+        let mut rejection = Rejection::Invalid("no listener accepts signed OAUTHBEARER tokens".into());
         for validator in self.0.iter().filter(|each| !is_forwarded || matches!(each.check, TokenCheck::Signed { .. })) {
             match (validator.user_of(token).await, &rejection) {
                 (Ok(user), _) => return Ok(user),

@@ -29,6 +29,7 @@ use attempt::{Attempts, MINUTES_MAX};
 use coreline_client::now_ms;
 use coreline_client::users::fill_randomly;
 use coreline_cluster::controller::security::SecurityImage;
+use coreline_formats::{Error, failure};
 use coreline_node::security::audit;
 use coreline_security::Principal;
 use hyper::StatusCode;
@@ -48,9 +49,9 @@ const MECHANISM: &str = "OpenID Connect";
 #[derive(Debug)]
 enum Failure {
     /// The user is told the reason.
-    Rejected(String),
+    Rejected(Error),
     /// Only the log has the reason, which may name internal addresses and files.
-    Unavailable(String),
+    Unavailable(Error),
 }
 
 /// Where a browser goes next, and the `Set-Cookie` header that it gets.
@@ -88,8 +89,8 @@ impl Logins {
 
     fn provider_and_attempts(&self) -> Result<(&Arc<Provider>, Attempts<'_>), Failure> {
         let provider = self.provider.as_ref();
-        let provider = provider.ok_or_else(|| Failure::Rejected("this node has no identity provider".to_owned()))?;
-        let key = self.key.as_ref().ok_or_else(|| Failure::Unavailable("the node has no random key".to_owned()))?;
+        let provider = provider.ok_or_else(|| Failure::Rejected("this node has no identity provider".into()))?;
+        let key = self.key.as_ref().ok_or_else(|| Failure::Unavailable("the node has no random key".into()))?;
         Ok((provider, Attempts { key, node: self.node_id }))
     }
 
@@ -101,14 +102,14 @@ impl Logins {
     async fn report<T>(&self, head: &Head, user: Option<&str>, result: Result<T, Failure>) -> Result<T, Refusal> {
         let (refusal, why) = match result {
             Ok(done) => return Ok(done),
-            Err(Failure::Rejected(why)) => (Refusal::new(StatusCode::FORBIDDEN, why.as_str()), why),
+            Err(Failure::Rejected(why)) => (Refusal::new(StatusCode::FORBIDDEN, why.message()), why),
             Err(Failure::Unavailable(why)) => {
                 let told = "the identity provider is not available, and the node's log has the reason. Try again later, \
                             or use a password";
                 (Refusal::new(StatusCode::SERVICE_UNAVAILABLE, told), why)
             }
         };
-        audit::http::login_failed(head.peer, MECHANISM, user, &why);
+        audit::http::login_failed(head.peer, MECHANISM, user, why.message());
         self.fail(head, &format!("{MECHANISM}: {why}")).await;
         Err(refusal)
     }
@@ -155,7 +156,7 @@ impl Logins {
         let is_super_user =
             self.authorizer.as_ref().is_some_and(|rules| rules.super_users.contains(&Principal::user(name.as_str())));
         if is_super_user && settings.user_prefix.is_empty() {
-            return Err(Failure::Rejected(format!(
+            return Err(Failure::Rejected(failure!(
                 "{name:?} is a name in super.users, which needs a coreline.http.oidc.user.prefix that is not empty"
             )));
         }

@@ -12,6 +12,7 @@ use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::client_frame::decode_answer;
+use coreline_formats::{Error, failure};
 use coreline_rest_messages::{ApiError, code, quoted};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -204,7 +205,7 @@ impl Caller {
         if ![ProduceRequest::KEY, FetchRequest::KEY].contains(&Q::KEY) {
             self.wait_for_quota::<Q>().await?;
         }
-        let frame = encode(version, &request).map_err(|why| ApiError::new(code::BAD_REQUEST, why))?;
+        let frame = encode(version, &request).map_err(|why| ApiError::new(code::BAD_REQUEST, why.into_message()))?;
         drop(request);
         let Metered { response, throttle } = self.send(to, frame).await?;
         self.throttle::<Q>(throttle);
@@ -249,7 +250,7 @@ impl Caller {
 }
 
 /// Encodes a request into a buffer of exactly its size: a log keeps the buffer of a large batch, and counts only the batch.
-fn encode<Q: Request>(version: i16, request: &Q) -> Result<BytesMut, String> {
+fn encode<Q: Request>(version: i16, request: &Q) -> Result<BytesMut, Error> {
     let header = RequestHeader::default().with_request_api_key(Q::KEY).with_request_api_version(version);
     let (header, header_version) =
         (header.with_client_id(Some(StrBytes::from_static_str(CLIENT_ID))), Q::header_version(version));
@@ -260,5 +261,5 @@ fn encode<Q: Request>(version: i16, request: &Q) -> Result<BytesMut, String> {
         header.encode(&mut frame, header_version)?;
         request.encode(&mut frame, version).map(|()| frame)
     });
-    frame.map_err(|error| format!("failed to encode the Kafka request: {error}"))
+    frame.map_err(|error| failure!("failed to encode the Kafka request: {error}"))
 }

@@ -5,6 +5,7 @@ use super::limits::Reserved;
 use super::schema_source::{Schema, Source};
 use bytes::Bytes;
 use coreline_config::keys;
+use coreline_formats::{Error, failure};
 use coreline_registry::Counted;
 use coreline_registry::formats::Parsed;
 use coreline_registry::wire::{self, Identifier};
@@ -30,7 +31,7 @@ const SIDES: [&str; 2] = ["key", "value"];
 /// The schemas of the key and the value of each entry.
 pub(super) type UsedSchemas = Vec<[Option<Arc<UsedSchema>>; 2]>;
 
-type Encode = fn(&Parsed, &Value) -> Result<Vec<u8>, String>;
+type Encode = fn(&Parsed, &Value) -> Result<Vec<u8>, Error>;
 
 /// The result of each lookup, by side and choice.
 type Encoders = [BTreeMap<Arc<SchemaChoice>, Result<Schema, ApiError>>; 2];
@@ -105,7 +106,7 @@ fn encode_data(Schema { used, parsed }: &Schema, encode: Encode, json: &[u8]) ->
         let message = format!("too large: the limit with a schema is {JSON_BYTES_MAX} bytes of JSON");
         return Err(ApiError::new(code::TOO_LARGE, message));
     }
-    let encoded = serde_json::from_slice(json).map_err(|error| error.to_string());
+    let encoded = serde_json::from_slice(json).map_err(|error| failure!("{error}"));
     let encoded = encoded.and_then(|value: Value| encode(parsed, &value));
     let mismatch = |why| ApiError::new(code::SCHEMA_MISMATCH, format!("does not match schema {}: {why}", used.id));
     let encoded = encoded.map_err(mismatch)?;
@@ -121,7 +122,7 @@ type Wanted = (String, Identifier);
 #[derive(Debug)]
 pub(super) struct Decoders {
     format: Format,
-    known: BTreeMap<Wanted, Result<Arc<Counted>, String>>,
+    known: BTreeMap<Wanted, Result<Arc<Counted>, Error>>,
     /// The schema for lack of which decoding has stopped.
     missing: RefCell<Option<Wanted>>,
 }
@@ -140,11 +141,11 @@ impl Decoders {
             self.missing.replace(Some(wanted));
             return Err(Undecoded::SchemaNeeded);
         };
-        let (parsed, start) = (known.as_ref().map_err(|why| invalid(why))?, out.len());
+        let (parsed, start) = (known.as_ref().map_err(|why| invalid(why.message()))?, out.len());
         if self.format == Format::JsonSchema {
             out.extend_from_slice(&compact(data).map_err(|error| invalid(&error.message))?);
         } else {
-            let value = parsed.decode_as_json(data).map_err(Undecoded::Invalid)?;
+            let value = parsed.decode_as_json(data).map_err(|why| Undecoded::Invalid(why.into_message()))?;
             serde_json::to_writer(&mut *out, &value).map_err(|error| invalid(&error.to_string()))?;
         }
         if out.len() - start > CONVERTED_BYTES_MAX {
@@ -160,7 +161,7 @@ impl Decoders {
         };
         let found = match Source::new(caller).identified(id, &subject, self.format).await {
             Err(error) if error.is_retriable() => return Err(error),
-            found => found.map_err(|error| error.message),
+            found => found.map_err(|error| error.message.into()),
         };
         self.known.insert((subject, id), found);
         Ok(true)

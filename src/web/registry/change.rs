@@ -19,7 +19,7 @@
 //! So a writer uses its epoch for [`EPOCH_MAX`] only, and the first ones with a new id wait for [`HAND_OVER`].
 
 use super::progress::Writers;
-use coreline_client::Trouble;
+use coreline_formats::Error;
 use coreline_pacing::backoff::Backoff;
 use coreline_registry::records::{is_noop, noop};
 use coreline_registry::rest::RestAnswer;
@@ -73,7 +73,7 @@ pub(super) trait Topic {
     /// Waits for a random time.
     async fn pause(&self, longest: Duration);
     /// Gets a new epoch.
-    async fn begin(&self) -> Result<Epoch, Trouble>;
+    async fn begin(&self) -> Result<Epoch, Error>;
     /// Appends records as one batch. `sequence` is the number of the first one within the epoch.
     async fn append(&self, records: &[TopicRecord], epoch: Epoch, sequence: i32) -> Appended;
     /// Waits until all records before the offset `next` are applied here. Returns false if that takes longer.
@@ -149,10 +149,10 @@ impl<T: Topic> Change<'_, T> {
         // Before the request, so that nobody has got a newer producer id earlier.
         let until = self.topic.now() + EPOCH_MAX;
         self.until.get_or_insert(self.topic.now() + PATIENCE);
-        let epoch = self.topic.begin().await.map_err(|trouble| match trouble {
-            Trouble::Passing(why) => Failure::Passing(why),
-            Trouble::Refused(_, why) | Trouble::Lasting(why) => not_stored(why),
-        })?;
+        let epoch =
+            self.topic.begin().await.map_err(|why| {
+                if why.is_transient() { Failure::Passing(why.into_message()) } else { not_stored(why) }
+            })?;
         if self.has_predecessors(epoch) {
             self.topic.sleep(HAND_OVER).await;
             (self.waited_for, self.until) = (Some(epoch.producer), None);

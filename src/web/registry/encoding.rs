@@ -1,6 +1,7 @@
 //! Encodes a key or value that a user of the console has typed, in the form in which the console shows records.
 
 use super::SharedRegistry;
+use coreline_formats::{Error, failure};
 use coreline_registry::SchemaId;
 use coreline_registry::formats::Parsed;
 use coreline_rest_messages::compact;
@@ -18,9 +19,9 @@ pub(crate) fn has_write_rules(rule_set: Option<&Map<String, Value>>) -> bool {
 impl SharedRegistry {
     /// Returns the bytes that a serializer would store for a schema of the default context. The caller has checked that its user
     /// may read that schema. This may parse it: call it on a thread that may block.
-    pub(crate) fn encode(&self, id: SchemaId, text: &str) -> Result<Vec<u8>, String> {
+    pub(crate) fn encode(&self, id: SchemaId, text: &str) -> Result<Vec<u8>, Error> {
         if text.len() > TEXT_BYTES_MAX {
-            return Err(format!(
+            return Err(failure!(
                 "the console encodes at most {} KiB: use the REST proxy or a client",
                 TEXT_BYTES_MAX >> 10
             ));
@@ -35,7 +36,7 @@ impl SharedRegistry {
             }
             Ok(value) => schema.encode_readable(&value)?,
             // A string, as keys often are, needs no quotes.
-            Err(cause) => schema.encode_readable(&text.into()).map_err(|_| format!("expected JSON: {cause}"))?,
+            Err(cause) => schema.encode_readable(&text.into()).map_err(|_| failure!("expected JSON: {cause}"))?,
         };
         Ok([&[0][..], &id.0.to_be_bytes(), &data].concat())
     }

@@ -28,6 +28,7 @@ use super::server::Site;
 use coreline_client::ClusterAccess;
 use coreline_config::PAGE_RECORD_BYTES;
 use coreline_formats::log::schema_ids::KnownSchemas;
+use coreline_formats::{Error, failure};
 use coreline_registry::access::{self, About, Access, Denied};
 use coreline_registry::formats::Parsed;
 use coreline_registry::rest::{RestAnswer, RestMethod, RestRequest};
@@ -68,7 +69,7 @@ pub struct Decoded {
     /// The schema.
     pub schema: SchemaId,
     /// What the bytes behind the id say; otherwise why the schema cannot tell.
-    pub value: Result<Value, String>,
+    pub value: Result<Value, Error>,
     /// For a page, the JSON text of the value with its fields in the order of the schema.
     pub in_order: Option<String>,
 }
@@ -272,7 +273,7 @@ impl SharedRegistry {
     ///
     /// # Errors
     /// The topic cannot be read.
-    pub fn catch_up(&self) -> Result<(), String> {
+    pub fn catch_up(&self) -> Result<(), Error> {
         loop {
             let has_read = self.replica.progress.position().is_some();
             let caught_up = self.replica.catch_up();
@@ -292,18 +293,18 @@ impl SharedRegistry {
 
     /// Does the same for a page, if its user may read the schema: whoever writes records can put any id into them.
     pub(crate) fn decode_for(&self, user: &User, bytes: &[u8]) -> Option<Decoded> {
-        let decode = |schema: &Parsed, data: &[u8]| -> Result<_, String> {
+        let decode = |schema: &Parsed, data: &[u8]| -> Result<_, Error> {
             let value = schema.decode_within(data, PAGE_RECORD_BYTES)?;
             let in_order = schema.text_in_order(data, &value);
             Ok((value, Some(in_order)))
         };
         self.decode_if(bytes, decode, |key, data| {
             if !self.replica.state().may_read(key, &|wanted, topic| may(user, wanted, topic)) {
-                return Err(in_words(user, Access::Read, access::TOPIC));
+                return Err(in_words(user, Access::Read, access::TOPIC).into());
             }
             if data.len() > SHOWN_BYTES_MAX {
                 let most = SHOWN_BYTES_MAX >> 20;
-                return Err(format!(
+                return Err(failure!(
                     "the console decodes at most {most} MiB; use coreline consume --decode for larger records"
                 ));
             }
@@ -314,8 +315,8 @@ impl SharedRegistry {
     fn decode_if(
         &self,
         bytes: &[u8],
-        decode: impl FnOnce(&Parsed, &[u8]) -> Result<(Value, Option<String>), String>,
-        check: impl Fn(&SchemaKey, &[u8]) -> Result<(), String>,
+        decode: impl FnOnce(&Parsed, &[u8]) -> Result<(Value, Option<String>), Error>,
+        check: impl Fn(&SchemaKey, &[u8]) -> Result<(), Error>,
     ) -> Option<Decoded> {
         let (named, data) = wire::identify(bytes)?;
         let keys = self.look_up(named);
@@ -324,11 +325,11 @@ impl SharedRegistry {
             let Identifier::Id(id) = named else { return None };
             let has_read = self.replica.progress.position().is_some();
             let why = if has_read { format!("Schema {id} not found") } else { self.replica.progress.why_not_yet() };
-            return Some(Decoded { schema: SchemaId(id), value: Err(why), in_order: None });
+            return Some(Decoded { schema: SchemaId(id), value: Err(why.into()), in_order: None });
         };
         // The lock is free again before the data are decoded.
-        let parsed =
-            check(key, data).and_then(|()| self.replica.state().parsed_by_key(key).map_err(|error| error.message));
+        let parsed = check(key, data)
+            .and_then(|()| self.replica.state().parsed_by_key(key).map_err(|error| error.message.into()));
         Some(match parsed.and_then(|parsed| decode(&parsed, data)) {
             Ok((value, in_order)) => Decoded { schema: key.id, value: Ok(value), in_order },
             Err(why) => Decoded { schema: key.id, value: Err(why), in_order: None },
@@ -504,7 +505,7 @@ mod tests {
     #[test]
     fn whoever_reads_the_topic_is_told_that_no_broker_answers() {
         let why = registry_by(Arc::new(Nowhere)).catch_up().expect_err("there is no broker");
-        assert!(why.contains("nowhere"), "{why}");
+        assert!(why.message().contains("nowhere"), "{why}");
     }
 
     #[test]
@@ -572,9 +573,9 @@ mod tests {
         };
         assert_eq!(decoded(&admin, b"\x04hi"), Ok(json!("hi")));
         let refused = decoded(&stranger, b"\x04hi").expect_err("there is no ACL");
-        assert!(refused.ends_with("needs an ACL that allows READ on TOPIC _schemas"), "{refused}");
+        assert!(refused.message().ends_with("needs an ACL that allows READ on TOPIC _schemas"), "{refused}");
         let refused = decoded(&admin, &vec![0; SHOWN_BYTES_MAX + 1]).expect_err("it is too large");
-        assert!(refused.contains("coreline consume --decode"), "{refused}");
+        assert!(refused.message().contains("coreline consume --decode"), "{refused}");
 
         let key = br#"{"keytype":"SCHEMA","subject":"trees-value","version":1,"magic":1}"#;
         let applied =
@@ -586,7 +587,7 @@ mod tests {
         };
         assert_eq!(
             [objects(5000), objects(10_000)],
-            [Ok(()), Err("the record needs more than 4 MiB of memory".to_owned())]
+            [Ok(()), Err("the record needs more than 4 MiB of memory".into())]
         );
     }
 

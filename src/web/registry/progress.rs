@@ -2,6 +2,7 @@
 
 use super::change::Epoch;
 use coreline_formats::log::local_schema_logs::LocalLog;
+use coreline_formats::{Error, failure};
 use coreline_registry::Log;
 use flume::{Receiver, Sender, bounded};
 use std::collections::VecDeque;
@@ -53,9 +54,9 @@ impl Position {
     }
 
     /// Checks that the records of each topic have one order.
-    pub(super) fn check(&self) -> Result<(), String> {
+    pub(super) fn check(&self) -> Result<(), Error> {
         let wrong = self.places.iter().find(|place| place.topic.1 != 1);
-        wrong.map_or(Ok(()), |place| Err(format!("{} has {} partitions, expected 1", place.name, place.topic.1)))
+        wrong.map_or(Ok(()), |place| Err(failure!("{} has {} partitions, expected 1", place.name, place.topic.1)))
     }
 }
 

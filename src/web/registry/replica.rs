@@ -13,6 +13,7 @@ use coreline_connection::{FetchedBatch, FetchedBatches, OffsetSpec};
 use coreline_formats::log::batch::{BatchError, RecordBatchHeader, check_crc, for_each_record};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
 use coreline_formats::log::schema_ids::{KnownSchemas, RegistryTrouble, SchemaIds};
+use coreline_formats::{Error, failure};
 use coreline_io::give_way;
 use coreline_registry::{Budget, Log, Registry};
 use flume::{Receiver, Sender, bounded};
@@ -58,7 +59,7 @@ impl Cursor {
     }
 
     /// Reads the log with this index up to an offset.
-    fn read_to(&mut self, reader: &mut Reader, log: usize, end: i64, registry: &mut Registry) -> Result<(), String> {
+    fn read_to(&mut self, reader: &mut Reader, log: usize, end: i64, registry: &mut Registry) -> Result<(), Error> {
         let partition = vec![(self.at.places[log].name.clone(), 0)];
         reader.assign(partition.clone(), Start::Offset(self.at.places[log].next));
         while self.at.places[log].next < end {
@@ -72,7 +73,7 @@ impl Cursor {
                         reader.assign(partition.clone(), Start::Offset(end));
                     }
                 }
-                None if reader.outage() > OUTAGE_MAX => return Err("no broker is reachable".to_owned()),
+                None if reader.outage() > OUTAGE_MAX => return Err("no broker is reachable".into()),
                 None => {}
             }
         }
@@ -80,12 +81,12 @@ impl Cursor {
     }
 
     /// Applies whole batches, and moves behind them. Fails at a corrupt one: the next reading may find it repaired.
-    fn apply(&mut self, fetched: &FetchedBatches, registry: &mut Registry) -> Result<(), String> {
+    fn apply(&mut self, fetched: &FetchedBatches, registry: &mut Registry) -> Result<(), Error> {
         let Some(index) = self.at.places.iter().position(|place| place.name == fetched.topic) else { return Ok(()) };
         let mut place = self.at.places[index].clone();
         for batch in fetched.complete() {
             let corrupt =
-                |why: BatchError| format!("{}: the batch at offset {} is corrupt: {why}", place.name, place.next);
+                |why: BatchError| failure!("{}: the batch at offset {} is corrupt: {why}", place.name, place.next);
             let FetchedBatch { header, range, is_hidden } = batch.map_err(corrupt)?;
             let bytes = &fetched.batches[range];
             check_crc(&header, bytes).map_err(corrupt)?;
@@ -121,7 +122,7 @@ impl Cursor {
             match registry.apply_from((log, record.offset.0), record.key, record.value, Some(record.timestamp)) {
                 Ok(None) => {}
                 Ok(Some(why)) => self.ignore_part(name, record.offset.0, &why),
-                Err(why) => self.refuse(name, record.offset.0, &why),
+                Err(why) => self.refuse(name, record.offset.0, why.message()),
             }
             if log == self.at.written() {
                 self.writers.note(epoch, is_change(record.key));
@@ -224,14 +225,14 @@ impl Replica {
     }
 
     /// Waits until everything is applied that is in the topic now. It asks a broker: call it on a thread that may block.
-    pub(super) fn catch_up(self: &Arc<Self>) -> Result<(), String> {
+    pub(super) fn catch_up(self: &Arc<Self>) -> Result<(), Error> {
         self.begin();
         let mut leaders = Leaders::connect(&self.access.servers, &self.access.options)?;
         let end = find_topics(&mut leaders).and_then(|found| end_of_topics(&mut leaders, found))?;
         let reached = self.progress.when(Some(end)).recv_timeout(CATCH_UP_MAX);
         reached.map_err(|_| self.progress.why_not_yet())?;
         match is_truncated(&mut leaders, &self.progress.position().unwrap_or_default())? {
-            true => Err("the registry's topic has lost records, and is read again".to_owned()),
+            true => Err("the registry's topic has lost records, and is read again".into()),
             false => Ok(()),
         }
     }
@@ -299,7 +300,7 @@ impl Replica {
 
     /// Reads the topics from their beginning until one is created, truncated or deleted. Sets `needs_operator` if one cannot be
     /// used.
-    fn read(&self, outage: &mut Outage, needs_operator: &mut bool) -> Result<(), String> {
+    fn read(&self, outage: &mut Outage, needs_operator: &mut bool) -> Result<(), Error> {
         let mut leaders = Leaders::connect(&self.access.servers, &self.access.options)?;
         let found = find_topics(&mut leaders)?;
         *needs_operator = found.check().is_err();
@@ -361,7 +362,7 @@ impl Replica {
     }
 
     /// Applies new records. Nothing here may take longer with more subjects. Returns false if all must be read again.
-    fn apply(&self, fetched: &FetchedBatches, cursor: &mut Cursor) -> Result<bool, String> {
+    fn apply(&self, fetched: &FetchedBatches, cursor: &mut Cursor) -> Result<bool, Error> {
         let mut registry = self.state_mut();
         cursor.apply(fetched, &mut registry)?;
         if registry.needs_replay() {
@@ -376,7 +377,7 @@ impl Replica {
         Ok(true)
     }
 
-    fn read_on(&self, mut reader: Reader, mut cursor: Cursor, poll: Duration) -> Result<(), String> {
+    fn read_on(&self, mut reader: Reader, mut cursor: Cursor, poll: Duration) -> Result<(), Error> {
         let has_other_topics = |reader: &mut Reader, at: &Position| {
             find_topics(reader.leaders()).is_ok_and(|found| !found.is_comparable(at))
         };
@@ -451,7 +452,7 @@ mod tests {
         assert_eq!(reading.writers.changes_in(Epoch { producer: 7, number: 2 }), 2);
         *all[2].last_mut().expect("a record") ^= 1;
         let why = cursor().apply(&fetched(&all, Vec::new()), &mut Registry::default()).expect_err("a bit has changed");
-        assert!(why.starts_with("_schemas: the batch at offset 2 is corrupt"), "{why}");
+        assert!(why.message().starts_with("_schemas: the batch at offset 2 is corrupt"), "{why}");
     }
 
     #[test]

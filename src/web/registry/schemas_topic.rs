@@ -15,7 +15,7 @@ use coreline_client::settings::{Extra, Kind};
 use coreline_client::topic_changes::Mode;
 use coreline_client::topic_partitions::names_with_prefix;
 use coreline_client::transactions::Transactions;
-use coreline_client::{Admin, ClusterAccess, Trouble, error_reason, now_ms, str_bytes};
+use coreline_client::{Admin, ClusterAccess, error_reason, now_ms, str_bytes};
 use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_connection::{
     Cause, Client, Compression, NewRecord, OffsetSpec, ProduceOptions, ProduceRefusal, ProducerSequence,
@@ -23,6 +23,7 @@ use coreline_connection::{
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::log::local_schema_logs::{self, LocalLog};
 use coreline_formats::log::schema_ids::{SubjectMove, TOPIC};
+use coreline_formats::{Error, failure};
 use coreline_registry::rest::RestAnswer;
 use coreline_registry::{Decision, Log, RestError, TopicRecord};
 use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
@@ -44,7 +45,7 @@ const MESSAGE_BYTES_MAX: &str = "8388608";
 const POLICY: &str = "cleanup.policy";
 
 /// Returns the topics, with the offsets 0.
-pub(super) fn find_topics(leaders: &mut Leaders) -> Result<Position, String> {
+pub(super) fn find_topics(leaders: &mut Leaders) -> Result<Position, Error> {
     // Kafka and older releases do not authorize local logs as `_schemas`, so any user might have created one there.
     let mut names = if reads_local_log(&leaders.features()?) {
         names_with_prefix(leaders, local_schema_logs::PREFIX)?
@@ -59,7 +60,7 @@ pub(super) fn find_topics(leaders: &mut Leaders) -> Result<Position, String> {
         match ErrorCode::from_code(topic.error_code) {
             Some(ErrorCode::UnknownTopicOrPartition) => {}
             Some(ErrorCode::None) => found.push((name.clone(), (topic.id, topic.leaders.len()))),
-            _ => return Err(format!("{name}: {}", error_reason(topic.error_code, None))),
+            _ => return Err(failure!("{name}: {}", error_reason(topic.error_code, None))),
         }
     }
     Ok(in_order(cluster.id.as_deref().unwrap_or_default(), found))
@@ -84,7 +85,7 @@ fn in_order(cluster_id: &str, topics: Vec<(String, (Uuid, usize))>) -> Position 
 }
 
 /// Returns where the topics end now.
-pub(super) fn end_of_topics(leaders: &mut Leaders, mut found: Position) -> Result<Position, String> {
+pub(super) fn end_of_topics(leaders: &mut Leaders, mut found: Position) -> Result<Position, Error> {
     found.check()?;
     for place in &mut found.places {
         place.next = look_up(leaders, &place.name, OffsetSpec::Latest)?;
@@ -93,14 +94,14 @@ pub(super) fn end_of_topics(leaders: &mut Leaders, mut found: Position) -> Resul
 }
 
 /// Looks up an offset of a topic.
-pub(super) fn look_up(leaders: &mut Leaders, name: &str, spec: OffsetSpec) -> Result<i64, String> {
+pub(super) fn look_up(leaders: &mut Leaders, name: &str, spec: OffsetSpec) -> Result<i64, Error> {
     let found = leaders.offsets(&[(name.to_owned(), 0)], spec, true).all()?;
-    found.into_values().next().ok_or_else(|| format!("the ListOffsets response does not have {name}-0"))
+    found.into_values().next().ok_or_else(|| failure!("the ListOffsets response does not have {name}-0"))
 }
 
 /// Returns true if a topic no longer has records that were applied, as after an unclean election. Other records may have their
 /// offsets by now, so only the leader epochs tell.
-pub(super) fn is_truncated(leaders: &mut Leaders, applied: &Position) -> Result<bool, Trouble> {
+pub(super) fn is_truncated(leaders: &mut Leaders, applied: &Position) -> Result<bool, Error> {
     for place in &applied.places {
         let Some((epoch, next)) = place.last_batch else { continue };
         let topic = OffsetForLeaderTopic::default()
@@ -138,8 +139,8 @@ impl From<RestError> for NotMade {
     }
 }
 
-impl From<String> for NotMade {
-    fn from(why: String) -> Self {
+impl From<Error> for NotMade {
+    fn from(why: Error) -> Self {
         Self::Refused(not_stored(why))
     }
 }
@@ -179,7 +180,7 @@ fn create_successor(access: &ClusterAccess) -> Result<bool, NotMade> {
 }
 
 /// Checks that a topic keeps its records: one that others have made may forget them after a week.
-fn check_settings(access: &ClusterAccess, name: &str) -> Result<(), String> {
+fn check_settings(access: &ClusterAccess, name: &str) -> Result<(), Error> {
     let required = required_settings(name);
     let keys: Vec<&str> = required.iter().map(|(key, _)| *key).collect();
     let mut client = Client::connect(&access.servers, &access.options)?;
@@ -188,7 +189,7 @@ fn check_settings(access: &ClusterAccess, name: &str) -> Result<(), String> {
     for (key, wanted) in required {
         let config = results.iter().flat_map(|result| &result.configs).find(|it| it.name.as_str() == *key);
         if let Some(other) = config.and_then(|config| config.value.as_deref()).filter(|value| value != wanted) {
-            return Err(format!(
+            return Err(failure!(
                 "{name} has {key}={other} and would lose schemas; set it first: \
                  coreline topic alter {name} --config {key}={wanted}"
             ));
@@ -252,7 +253,7 @@ impl Clients {
         topic: &str,
         records: &[NewRecord],
         sequence: ProducerSequence,
-    ) -> Result<Result<i64, ProduceRefusal>, Trouble> {
+    ) -> Result<Result<i64, ProduceRefusal>, Error> {
         let options = ProduceOptions { compression: Compression::None, acks: -1, sequence: Some(sequence) };
         // The leader may be another one than before.
         self.leaders.refresh(Some(&[topic]))?;
@@ -262,12 +263,12 @@ impl Clients {
 }
 
 /// Reads what a broker has answered to a batch.
-fn appended(topic: &str, produced: Result<Result<i64, ProduceRefusal>, Trouble>) -> Appended {
+fn appended(topic: &str, produced: Result<Result<i64, ProduceRefusal>, Error>) -> Appended {
     let refusal = match produced {
         Ok(Ok(offset)) => return Appended::At(offset),
         Ok(Err(refusal)) => refusal,
-        Err(Trouble::Passing(why)) => return Appended::Unknown(why),
-        Err(Trouble::Refused(_, why) | Trouble::Lasting(why)) => return Appended::Refused(why),
+        Err(why) if why.is_transient() => return Appended::Unknown(why.into_message()),
+        Err(why) => return Appended::Refused(why.into_message()),
     };
     let why = format!("{topic}: {}", error_reason(refusal.code, Some(&refusal.message)));
     match (ErrorCode::from(refusal.code), Cause::of(refusal.code)) {
@@ -287,11 +288,11 @@ pub(super) enum Wanted {
 }
 
 /// Records a move in this cluster's local log. Call it on a thread of its own.
-pub(super) fn move_subjects(replica: &Arc<Replica>, moving: SubjectMove) -> Result<(), String> {
+pub(super) fn move_subjects(replica: &Arc<Replica>, moving: SubjectMove) -> Result<(), Error> {
     let runtime = crate::runtime().map_err(|error| error.to_string())?;
     match runtime.block_on(Brokers::change_in_local_log(replica, &Wanted::Move(moving))) {
         Ok(_) => Ok(()),
-        Err(NotMade::Forbidden(error) | NotMade::Refused(error)) => Err(error.message),
+        Err(NotMade::Forbidden(error) | NotMade::Refused(error)) => Err(error.message.into()),
     }
 }
 
@@ -387,10 +388,10 @@ impl Topic for Brokers {
         self.sleep(longest * u32::from(part[0]) / u32::from(u8::MAX)).await;
     }
 
-    async fn begin(&self) -> Result<Epoch, Trouble> {
+    async fn begin(&self) -> Result<Epoch, Error> {
         let begun =
             self.with_clients(|clients| clients.coordinator.init_producer(TRANSACTIONAL_ID, NO_TRANSACTION)).await;
-        let (producer, number) = begun.map_err(|error| Trouble::Lasting(error.message))??;
+        let (producer, number) = begun.map_err(|error| error.message)??;
         Ok(Epoch { producer, number })
     }
 
@@ -441,7 +442,7 @@ impl Topic for Brokers {
             let found = self
                 .with_clients(|clients| find_topics(&mut clients.leaders))
                 .await?
-                .map_err(RestError::unavailable)?;
+                .map_err(|why| RestError::unavailable(why.into_message()))?;
             if found.written() == Log::Local {
                 self.is_forbidden.store(true, Ordering::Relaxed);
                 return Err(topics_changed());
@@ -487,7 +488,7 @@ mod tests {
             assert_eq!(refused(code), Appended::ShutOut, "{code:?}");
         }
         assert!(matches!(refused(ErrorCode::NotLeaderOrFollower), Appended::Unknown(_)));
-        assert!(matches!(appended(TOPIC, Err(Trouble::Passing(String::new()))), Appended::Unknown(_)));
+        assert!(matches!(appended(TOPIC, Err(Error::transient(""))), Appended::Unknown(_)));
         let Appended::Refused(why) = refused(ErrorCode::MessageTooLarge) else { panic!("it is too large for good") };
         assert!(why.starts_with("_schemas: MESSAGE_TOO_LARGE") && why.contains("max.message.bytes"), "{why}");
     }

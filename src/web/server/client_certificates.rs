@@ -2,6 +2,7 @@
 
 use crate::now;
 use coreline_client::now_ms;
+use coreline_formats::{Error, failure};
 use coreline_node::security::audit;
 use coreline_node::security::limited_log::LimitedLog;
 use coreline_security::distinguished_name::subject;
@@ -20,7 +21,7 @@ pub(super) struct ClientCertificates {
 
 impl ClientCertificates {
     /// Returns `None` if the listener asks for no certificates.
-    pub(super) fn of(settings: &TlsSettings) -> Result<Option<Self>, String> {
+    pub(super) fn of(settings: &TlsSettings) -> Result<Option<Self>, Error> {
         if settings.client_auth == ClientAuth::None {
             return Ok(None);
         }
@@ -29,14 +30,14 @@ impl ClientCertificates {
     }
 
     /// Returns the user of a certificate that the handshake has accepted.
-    pub(super) fn user_of(&self, certificate: &[u8]) -> Result<Arc<str>, String> {
+    pub(super) fn user_of(&self, certificate: &[u8]) -> Result<Arc<str>, Error> {
         // A resumed session has the certificate of its first handshake, which is not checked again.
         if has_expired(certificate, now_ms().unsigned_abs() / 1000) {
-            return Err("the client's certificate has expired since its first connection".to_owned());
+            return Err("the client's certificate has expired since its first connection".into());
         }
         let subject = subject(certificate).ok_or("the subject of the client's certificate cannot be read")?;
         let name = self.mapping.name(&subject).map(Arc::from);
-        name.ok_or_else(|| format!("no rule of ssl.principal.mapping.rules applies to {subject}"))
+        name.ok_or_else(|| failure!("no rule of ssl.principal.mapping.rules applies to {subject}"))
     }
 
     pub(super) fn log_failure(&self, peer: SocketAddr, why: &str) {

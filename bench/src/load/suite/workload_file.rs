@@ -2,6 +2,7 @@
 
 use super::spec::{Pace, Spec};
 use crate::load::batch::STAMP_BYTES;
+use coreline_formats::{Error, failure};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use yaml_rust2::parser::{Event, Parser};
@@ -28,11 +29,11 @@ struct Settings(BTreeMap<String, (String, usize)>);
 
 impl Settings {
     /// Reads the events one by one: a document tree would expand aliases and recurse into nested values.
-    fn parse(text: &str) -> Result<Self, String> {
+    fn parse(text: &str) -> Result<Self, Error> {
         let mut parser = Parser::new_from_str(text);
         let (mut settings, mut key, mut has_mapping) = (BTreeMap::new(), None::<String>, false);
         loop {
-            let (event, at) = parser.next_token().map_err(|error| format!("invalid YAML: {error}"))?;
+            let (event, at) = parser.next_token().map_err(|error| failure!("invalid YAML: {error}"))?;
             match event {
                 Event::StreamEnd => return Ok(Self(settings)),
                 Event::MappingStart(..) if !has_mapping => has_mapping = true,
@@ -40,14 +41,14 @@ impl Settings {
                 }
                 Event::Scalar(text, ..) if has_mapping => match key.take() {
                     None if settings.contains_key(&text) => {
-                        return Err(format!("line {}: {text} is set twice", at.line()));
+                        return Err(failure!("line {}: {text} is set twice", at.line()));
                     }
                     None => key = Some(text),
                     Some(key) => drop(settings.insert(key, (text, at.line()))),
                 },
                 _ => {
                     let of = key.map(|key| format!(" for {key}")).unwrap_or_default();
-                    return Err(format!(
+                    return Err(failure!(
                         "line {}: expected one workload of lines like 'topics: 1', with a single value{of}",
                         at.line()
                     ));
@@ -61,18 +62,18 @@ impl Settings {
         self.0.remove(key).filter(|(value, _)| !matches!(value.trim(), "" | "~" | "null"))
     }
 
-    fn number<T>(&mut self, key: &str, default: Option<T>, range: RangeInclusive<T>) -> Result<T, String>
+    fn number<T>(&mut self, key: &str, default: Option<T>, range: RangeInclusive<T>) -> Result<T, Error>
     where
         T: std::str::FromStr + PartialOrd + std::fmt::Display,
     {
-        let Some((text, line)) = self.take(key) else { return default.ok_or_else(|| format!("{key} is missing")) };
+        let Some((text, line)) = self.take(key) else { return default.ok_or_else(|| failure!("{key} is missing")) };
         let number = text.trim().replace('_', "").parse().ok().filter(|number| range.contains(number));
         number.ok_or_else(|| {
-            format!("line {line}: {key}: expected a number from {} to {}, found {text:?}", range.start(), range.end())
+            failure!("line {line}: {key}: expected a number from {} to {}, found {text:?}", range.start(), range.end())
         })
     }
 
-    fn count(&mut self, key: &str, range: RangeInclusive<u64>) -> Result<usize, String> {
+    fn count(&mut self, key: &str, range: RangeInclusive<u64>) -> Result<usize, Error> {
         self.number(key, None, range).map(|count| count as usize)
     }
 }
@@ -81,9 +82,9 @@ impl Settings {
 ///
 /// # Errors
 /// A message that names the line and the setting.
-pub fn parse_workload(text: &str, file_name: &str) -> Result<Spec, String> {
+pub fn parse_workload(text: &str, file_name: &str) -> Result<Spec, Error> {
     if text.len() > WORKLOAD_BYTES_MAX {
-        return Err(format!("expected a workload of at most {WORKLOAD_BYTES_MAX} bytes, found {}", text.len()));
+        return Err(failure!("expected a workload of at most {WORKLOAD_BYTES_MAX} bytes, found {}", text.len()));
     }
     // Text that is copied from a web page often has these, and YAML does not take them for white space.
     let mut settings = Settings::parse(&text.replace('\u{a0}', " "))?;
@@ -117,21 +118,21 @@ pub fn parse_workload(text: &str, file_name: &str) -> Result<Spec, String> {
         notes,
     };
     if let Some((key, (_, line))) = settings.0.first_key_value() {
-        return Err(format!("line {line}: {key} is not a setting of a workload; correct or remove it"));
+        return Err(failure!("line {line}: {key} is not a setting of a workload; correct or remove it"));
     }
     check(spec)
 }
 
-fn check(mut spec: Spec) -> Result<Spec, String> {
+fn check(mut spec: Spec) -> Result<Spec, Error> {
     if spec.consumers_per_subscription == 0 {
         spec.subscriptions = 0;
     }
     let partitions = spec.topics as u64 * spec.partitions_per_topic as u64;
     if partitions > PARTITIONS_MAX {
-        return Err(format!("expected at most {PARTITIONS_MAX} partitions in all topics, found {partitions}"));
+        return Err(failure!("expected at most {PARTITIONS_MAX} partitions in all topics, found {partitions}"));
     }
     if spec.backlog_bytes > 0 && (spec.pace == Pace::Sweep || spec.subscriptions == 0) {
-        return Err("consumerBacklogSizeGB needs a producerRate above 0, and consumers".to_owned());
+        return Err("consumerBacklogSizeGB needs a producerRate above 0, and consumers".into());
     }
     Ok(spec)
 }
@@ -176,7 +177,7 @@ mod tests {
         ];
         for (right, wrong, expected) in table {
             let said = parse_workload(&FILE.replace(right, wrong), "file").expect_err(wrong);
-            assert!(said.contains(expected), "{wrong}: {said}");
+            assert!(said.message().contains(expected), "{wrong}: {said}");
         }
         assert!(parse_workload(&format!("a: {}", "[".repeat(60_000)), "file").is_err());
     }

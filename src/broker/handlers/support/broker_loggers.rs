@@ -73,7 +73,9 @@ pub(in crate::handlers) fn alter(
     if was_enabled {
         audit();
     }
-    process.set_log_levels(&changes).map_err(|why| CommandError::new(ErrorCode::UnknownServerError, why))?;
+    process
+        .set_log_levels(&changes)
+        .map_err(|why| CommandError::new(ErrorCode::UnknownServerError, why.into_message()))?;
     if !was_enabled {
         audit();
     }

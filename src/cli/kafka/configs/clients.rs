@@ -11,6 +11,7 @@ use coreline_client::in_words::printable;
 use coreline_client::quotas::{CLIENT_ID, IP, QuotaFilter, USER};
 use coreline_client::topic_changes::Mode;
 use coreline_connection::Client;
+use coreline_formats::{Error, failure};
 use coreline_security::Secret;
 use coreline_security::protocol::{Mechanism, ScramHash};
 use coreline_security::quota::QuotaKey;
@@ -119,7 +120,7 @@ fn check_keys(Entities { types, names }: &Entities, Changes { set, delete }: &Ch
                 [EntityType::User] => ("quota and SCRAM credential", "users"),
                 _ => ("quota", "clients"),
             };
-            return Err(format!(
+            return Err(failure!(
                 "Only {known} configs can be {done} for '{kind}' using --bootstrap-server. Unexpected config names: \
                  {keys}"
             ));
@@ -130,12 +131,12 @@ fn check_keys(Entities { types, names }: &Entities, Changes { set, delete }: &Ch
         if names.iter().any(String::is_empty) {
             let why = "The use of --entity-default or --user-defaults is not allowed with User SCRAM Credentials using \
                        --bootstrap-server.";
-            return Err(why.to_owned());
+            return Err(why.into());
         }
         if all().any(|key| is_quota(key)) {
             let why = "Cannot alter both quota and SCRAM credential configs simultaneously for 'users' using \
                        --bootstrap-server.";
-            return Err(why.to_owned());
+            return Err(why.into());
         }
     }
     Ok(())
@@ -146,17 +147,18 @@ fn alter_credentials(client: &mut Client, user: &str, Changes { set, delete }: &
         let (iterations, password) = parse_credential(key, text)?;
         Ok((scram_hash(key).expect("the keys are checked"), iterations, password))
     };
-    let set = set.iter().map(credential).collect::<Result<Vec<_>, String>>()?;
-    Ok(Admin::new(client).change_credentials(
+    let set = set.iter().map(credential).collect::<Result<Vec<_>, Error>>()?;
+    Admin::new(client).change_credentials(
         user,
         &set,
         &delete.iter().filter_map(|key| scram_hash(key)).collect::<Vec<_>>(),
-    )?)
+    )
 }
 
 /// Parses `iterations=8192,password=secret`; 4096 iterations without the first part.
-fn parse_credential(mechanism: &str, text: &str) -> Result<(NonZeroU32, Secret), String> {
-    let invalid = || format!("Invalid credential property {mechanism}: expected [iterations=NUMBER,password=PASSWORD]");
+fn parse_credential(mechanism: &str, text: &str) -> Result<(NonZeroU32, Secret), Error> {
+    let invalid =
+        || failure!("Invalid credential property {mechanism}: expected [iterations=NUMBER,password=PASSWORD]");
     let (iterations, password) = match text.strip_prefix("iterations=") {
         Some(rest) => rest.split_once(',').ok_or_else(invalid)?,
         None => ("-1", text),
@@ -166,7 +168,7 @@ fn parse_credential(mechanism: &str, text: &str) -> Result<(NonZeroU32, Secret),
     let iterations: i32 = iterations.parse().map_err(|_| invalid())?;
     let iterations = if iterations == -1 { min } else { u32::try_from(iterations).unwrap_or_default() };
     let iterations = NonZeroU32::new(iterations).filter(|iterations| iterations.get() >= min);
-    let too_few = || format!("Iterations are fewer than the minimum {min} required for {mechanism}");
+    let too_few = || failure!("Iterations are fewer than the minimum {min} required for {mechanism}");
     Ok((iterations.ok_or_else(too_few)?, Secret::new(password)))
 }
 
@@ -242,7 +244,7 @@ mod tests {
             (&[User], "a", &[scram, rate], &[], "Cannot alter both quota and SCRAM credential configs simultaneously"),
         ] {
             let why = check(types, name, set, delete).expect_err(expected);
-            assert!(why.starts_with(expected), "{types:?} {set:?} {delete:?}: {why}");
+            assert!(why.message().starts_with(expected), "{types:?} {set:?} {delete:?}: {why}");
         }
     }
 
@@ -264,7 +266,7 @@ mod tests {
             "iterations=x,password=hunter2",
             "iterations=1,password=hunter2",
         ] {
-            assert!(parse(wrong).is_err_and(|error| !error.contains("hunter")), "{wrong}");
+            assert!(parse(wrong).is_err_and(|error| !error.message().contains("hunter")), "{wrong}");
         }
     }
 }

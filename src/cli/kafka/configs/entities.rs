@@ -3,6 +3,7 @@
 use super::plural;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use coreline_client::settings::Kind;
+use coreline_formats::{Error, failure};
 use std::net::{IpAddr, ToSocketAddrs};
 
 /// A type of entities.
@@ -37,10 +38,10 @@ impl EntityType {
         }
     }
 
-    fn parse(name: &str) -> Result<Self, String> {
+    fn parse(name: &str) -> Result<Self, Error> {
         let names = || Self::ALL.map(Self::name).join(", ");
         Self::ALL.into_iter().find(|known| known.name() == name).ok_or_else(|| {
-            format!(
+            failure!(
                 "Invalid entity type {name}, the entity type must be one of {} with a --bootstrap-server or \
                  --bootstrap-controller argument",
                 names()
@@ -150,27 +151,27 @@ impl clap::Args for EntityNames {
 
 impl EntityArgs {
     /// Returns the entities of a command that prints settings, or changes them.
-    pub(super) fn read(&self, changes: bool) -> Result<Entities, String> {
+    pub(super) fn read(&self, changes: bool) -> Result<Entities, Error> {
         let (short_types, short_names) = self.short();
         let mut types = self.entity_type.iter().map(|name| EntityType::parse(name)).collect::<Result<Vec<_>, _>>()?;
         types.extend(&short_types);
         let names: Vec<String> = self.names.0.iter().cloned().chain(short_names).collect();
         let twice = types.iter().enumerate().find(|(at, kind)| types[..*at].contains(kind));
         if let Some((_, kind)) = twice {
-            return Err(format!("Duplicate entity type(s) specified: {}", kind.name()));
+            return Err(failure!("Duplicate entity type(s) specified: {}", kind.name()));
         }
         match types[..] {
-            [] => return Err("At least one entity type must be specified".to_owned()),
+            [] => return Err("At least one entity type must be specified".into()),
             [_] | [EntityType::User, EntityType::Client] | [EntityType::Client, EntityType::User] => {}
-            _ => return Err("Only 'users' and 'clients' entity types may be specified together".to_owned()),
+            _ => return Err("Only 'users' and 'clients' entity types may be specified together".into()),
         }
         let has_long_flags = !self.entity_type.is_empty() || !self.names.0.is_empty();
         if has_long_flags && !short_types.is_empty() {
             let both = "--entity-{type,name,default} should not be used in conjunction with specific entity flags";
-            return Err(both.to_owned());
+            return Err(both.into());
         }
         if names.len() > types.len() {
-            return Err("More entity names specified than entity types".to_owned());
+            return Err("More entity names specified than entity types".into());
         }
         let entities = Entities { types, names };
         entities.check_names()?;
@@ -207,12 +208,12 @@ impl EntityArgs {
 }
 
 impl Entities {
-    fn check_names(&self) -> Result<(), String> {
+    fn check_names(&self) -> Result<(), Error> {
         let (kind, names) = (self.types[0], || self.names.iter().filter(|name| !name.is_empty()));
         match kind {
             EntityType::Resource(Kind::Broker | Kind::BrokerLogger) => {
                 match names().find(|name| name.parse::<i32>().is_err()) {
-                    Some(name) => Err(format!(
+                    Some(name) => Err(failure!(
                         "The entity name for {} must be a valid integer broker id, but it is: {name}",
                         kind.name()
                     )),
@@ -221,7 +222,7 @@ impl Entities {
             }
             EntityType::Ip => match names().find(|name| !is_host(name)) {
                 Some(name) => {
-                    Err(format!("The entity name for ips must be a valid IP or resolvable host, but it is: {name}"))
+                    Err(failure!("The entity name for ips must be a valid IP or resolvable host, but it is: {name}"))
                 }
                 None => Ok(()),
             },
@@ -229,29 +230,29 @@ impl Entities {
         }
     }
 
-    fn check_description(&self) -> Result<(), String> {
+    fn check_description(&self) -> Result<(), Error> {
         let kind = self.types[0];
         if !kind.has_defaults() && self.names.iter().any(String::is_empty) {
-            return Err(format!("--entity-default must not be specified with --describe of {}", kind.name()));
+            return Err(failure!("--entity-default must not be specified with --describe of {}", kind.name()));
         }
         if kind == EntityType::Resource(Kind::BrokerLogger) && self.names.is_empty() {
-            return Err(format!("An entity name must be specified with --describe of {}", kind.name()));
+            return Err(failure!("An entity name must be specified with --describe of {}", kind.name()));
         }
         Ok(())
     }
 
-    fn check_change(&self) -> Result<(), String> {
+    fn check_change(&self) -> Result<(), Error> {
         let kind = self.types[0];
         if !kind.has_defaults() && !self.names.iter().any(|name| !name.is_empty()) {
-            return Err(format!("An entity name must be specified with --alter of {}", kind.name()));
+            return Err(failure!("An entity name must be specified with --alter of {}", kind.name()));
         }
         if self.names.is_empty() {
             let missing = "An entity-name or default entity must be specified with --alter of users, clients, brokers \
                            or ips";
-            return Err(missing.to_owned());
+            return Err(missing.into());
         }
         if self.names.len() != self.types.len() {
-            return Err("An entity name must be specified for every entity type".to_owned());
+            return Err("An entity name must be specified for every entity type".into());
         }
         Ok(())
     }
@@ -274,7 +275,7 @@ mod tests {
         entities: EntityArgs,
     }
 
-    fn read(line: &str, changes: bool) -> Result<Entities, String> {
+    fn read(line: &str, changes: bool) -> Result<Entities, Error> {
         let words = ["kafka-configs"].into_iter().chain(line.split_whitespace());
         Line::try_parse_from(words).unwrap_or_else(|error| panic!("{error}")).entities.read(changes)
     }
@@ -357,7 +358,7 @@ mod tests {
             ),
         ] {
             let why = read(line, changes).expect_err(expected);
-            assert!(why.starts_with(expected), "{line}: {why}");
+            assert!(why.message().starts_with(expected), "{line}: {why}");
         }
     }
 }

@@ -7,6 +7,7 @@ use crate::table::{Layout, fit, joined};
 use coreline_client::groups::{Description, Groups, TopicPartition, rows};
 use coreline_client::in_words::printable;
 use coreline_connection::OffsetSpec;
+use coreline_formats::Error;
 use kafka_protocol::messages::streams_group_describe_response::{Assignment, DescribedGroup, Member, TaskIds};
 
 pub(super) fn run(groups: &mut Groups, args: &Args, name: &str) -> ToolResult {
@@ -22,7 +23,7 @@ pub(super) fn run(groups: &mut Groups, args: &Args, name: &str) -> ToolResult {
 }
 
 /// Kafka's tool lists only the partitions of running tasks. This one also lists the others with committed offsets.
-fn lag(groups: &mut Groups, name: &str, verbose: bool) -> Result<String, String> {
+fn lag(groups: &mut Groups, name: &str, verbose: bool) -> Result<String, Error> {
     let (group, committed) = (groups.describe_as("Streams", name)?, groups.offsets(name)?);
     let partitions: Vec<TopicPartition> =
         rows(&group, &committed).into_iter().filter_map(|row| row.partition).collect();

@@ -2,7 +2,8 @@
 
 use coreline_client::in_words::not_hosted;
 use coreline_client::leaders::Leaders;
-use coreline_client::{call_coreline, error_reason, grouped};
+use coreline_client::{call_coreline, grouped, refused_with_reason};
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::compact_topic::{CompactTopicRequest, CompactedPartition, JournalErasure};
@@ -41,13 +42,13 @@ pub(super) struct Compaction {
 
 impl Compaction {
     /// Asks all brokers: one that has no replica may still have an old copy. Without `begins`, nothing is compacted.
-    pub(super) fn new(mut cluster: Leaders, topic: &str, indexes: &[i32], begins: bool) -> Result<Self, String> {
+    pub(super) fn new(mut cluster: Leaders, topic: &str, indexes: &[i32], begins: bool) -> Result<Self, Error> {
         let metadata = cluster.refresh(Some(&[topic]))?.clone();
         let found =
             metadata.topics.get(topic).filter(|found| found.error_code != ErrorCode::UnknownTopicOrPartition.code());
         let found = found.ok_or_else(|| not_hosted("topic", topic))?;
         if found.error_code != 0 {
-            return Err(error_reason(found.error_code, None));
+            return Err(refused_with_reason(found.error_code, None));
         }
         let mut brokers: BTreeSet<i32> = metadata.nodes.iter().map(|node| node.id).collect();
         let indexes = if indexes.is_empty() { (0..).take(found.replicas.len()).collect() } else { indexes.to_vec() };
@@ -78,7 +79,7 @@ impl Compaction {
     }
 
     /// Asks for the progress. Returns false once no replica has more to do. Without `waits`, only followers that are behind count.
-    pub(super) fn advance(&mut self, waits: bool) -> Result<bool, String> {
+    pub(super) fn advance(&mut self, waits: bool) -> Result<bool, Error> {
         let mut asked = Vec::new();
         for (index, replicas) in &mut self.partitions {
             let end = replicas.first().map_or(0, |leader| leader.end);
@@ -123,12 +124,12 @@ impl Compaction {
         self.copies.insert(format!("the journal of broker {broker}, {why}"));
     }
 
-    fn ask(&mut self, broker: i32, indexes: &[i32], begin: bool) -> Result<(), String> {
+    fn ask(&mut self, broker: i32, indexes: &[i32], begin: bool) -> Result<(), Error> {
         let request = CompactTopicRequest { topic: self.topic.clone(), partitions: indexes.to_vec(), begin };
-        let address = self.cluster.cluster().address_of(broker).map(drop).ok_or_else(|| "it is down".to_owned());
+        let address = self.cluster.cluster().address_of(broker).map(drop).ok_or_else(|| Error::from("it is down"));
         let states = match address.and_then(|()| call_coreline(self.cluster.client(broker)?, &request)) {
             Ok(refused) if refused.error_code != 0 => {
-                return Err(error_reason(refused.error_code, refused.error_message.as_deref()));
+                return Err(refused_with_reason(refused.error_code, refused.error_message.as_deref()));
             }
             Ok(response) => {
                 self.copies.extend(response.error_message.iter().flat_map(|all| all.lines()).map(str::to_owned));

@@ -16,6 +16,7 @@ use crate::terminal::note;
 use bytes::Bytes;
 use clap::ValueEnum;
 use coreline_formats::log::segment::FileKind;
+use coreline_formats::{Error, failure};
 use std::fs;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -89,9 +90,9 @@ pub(crate) enum Decoder {
 }
 
 impl Decoder {
-    fn parse(class: &str) -> Result<Self, String> {
+    fn parse(class: &str) -> Result<Self, Error> {
         let name = class.rsplit('.').next().unwrap_or_default();
-        Self::from_str(name, false).map_err(|_| "expected StringDecoder, IntegerDecoder or LongDecoder".to_owned())
+        Self::from_str(name, false).map_err(|_| "expected StringDecoder, IntegerDecoder or LongDecoder".into())
     }
 
     /// Returns the text of a key or value. Bytes that do not have the length of the number are text.
@@ -113,7 +114,7 @@ struct Dump<'a> {
 }
 
 /// Prints files, as Kafka's dump-log does or `as_json`. Returns false if one of them is damaged.
-pub(crate) fn run(files: &[PathBuf], options: &Options, as_json: bool) -> Result<bool, String> {
+pub(crate) fn run(files: &[PathBuf], options: &Options, as_json: bool) -> Result<bool, Error> {
     let mut out = BufWriter::new(std::io::stdout().lock());
     let mut whole = true;
     for path in files {
@@ -127,7 +128,7 @@ pub(crate) fn run(files: &[PathBuf], options: &Options, as_json: bool) -> Result
         match dumped {
             // A closed pipe is not an error: its reader, `head` for example, wants no more.
             Err(e) if e.kind() == std::io::ErrorKind::BrokenPipe => return Ok(whole),
-            Err(e) => return Err(format!("{}: {e}", path.display())),
+            Err(e) => return Err(failure!("{}: {e}", path.display())),
             Ok(()) => {}
         }
         for problem in &problems {

@@ -19,6 +19,7 @@ use coreline_formats::log::segment::FileKind;
 use coreline_formats::protocol::topic_name::{
     DAMAGED_SUFFIX, DELETED_SUFFIX, OUTDATED_SUFFIX, STRAY_SUFFIX, TRUNCATED_SUFFIX, parse_directory,
 };
+use coreline_formats::{Error, failure};
 use files::{Checked, Finding};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,7 +68,7 @@ impl Report {
     }
 }
 
-pub(super) fn run(args: &VerifyArgs) -> Result<bool, String> {
+pub(super) fn run(args: &VerifyArgs) -> Result<bool, Error> {
     let node = NodeDirectories::of(&args.directory);
     let is_whole_node = node.metadata == args.directory;
     let directories: Vec<&Path> = if is_whole_node { node.all().collect() } else { vec![&args.directory] };
@@ -88,21 +89,21 @@ pub(super) fn run(args: &VerifyArgs) -> Result<bool, String> {
 }
 
 /// Takes a shared lock on the directory, so that no node can start on it. `None` if the directory has no lock file.
-fn lock_shared(directory: &Path) -> Result<Option<fs::File>, String> {
+fn lock_shared(directory: &Path) -> Result<Option<fs::File>, Error> {
     let Ok(lock) = fs::File::open(directory.join(".lock")) else { return Ok(None) };
     match lock.try_lock_shared() {
         Ok(()) => Ok(Some(lock)),
         Err(_) => {
-            Err(format!("{}: a node is running on this directory; stop it, or verify a copy", directory.display()))
+            Err(failure!("{}: a node is running on this directory; stop it, or verify a copy", directory.display()))
         }
     }
 }
 
 /// Checks everything below `directory`. Shows the progress on a terminal.
-pub(super) fn verify(directory: &Path, threads: usize) -> Result<Report, String> {
-    let units = units(directory).map_err(|e| format!("{}: {e}", directory.display()))?;
+pub(super) fn verify(directory: &Path, threads: usize) -> Result<Report, Error> {
+    let units = units(directory).map_err(|e| failure!("{}: {e}", directory.display()))?;
     if units.is_empty() && !directory.join(META_PROPERTIES).exists() {
-        return Err(format!("{}: expected a data directory or the directory of a partition", directory.display()));
+        return Err(failure!("{}: expected a data directory or the directory of a partition", directory.display()));
     }
     let total: u64 = units.iter().map(|u| u.bytes).sum();
     let done = AtomicU64::new(0);

@@ -20,6 +20,7 @@ use coreline_client::record_sender::{BUFFER_BYTES, LineError, SendOptions, Sende
 use coreline_client::settings::{Kind, key_and_value};
 use coreline_connection::{Compression, ConnectOptions, NewRecord, OffsetSpec};
 use coreline_formats::protocol::mirror::{MirrorRow, TopicRow};
+use coreline_formats::{Error, failure};
 use matching::{Fingerprint, Habits, Matcher, timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -61,7 +62,7 @@ struct Side {
 }
 
 impl Side {
-    fn connect(name: &'static str, servers: &str, options: ConnectOptions) -> Result<Self, String> {
+    fn connect(name: &'static str, servers: &str, options: ConnectOptions) -> Result<Self, Error> {
         let read = ReadOptions {
             isolation_level: IsolationLevel::ReadCommitted,
             reset: None,
@@ -72,23 +73,23 @@ impl Side {
     }
 
     /// Also finds their leaders.
-    fn partitions(&mut self, topic: &str) -> Result<Vec<TopicPartition>, String> {
+    fn partitions(&mut self, topic: &str) -> Result<Vec<TopicPartition>, Error> {
         let found = self.reader.leaders().partitions(&Topics::Named(vec![topic.to_owned()]));
-        found.map_err(|why| format!("{}: {why}", self.name))
+        found.map_err(|why| why.about(self.name))
     }
 
-    fn offset(&mut self, at: &TopicPartition, spec: OffsetSpec, is_read_committed: bool) -> Result<i64, String> {
+    fn offset(&mut self, at: &TopicPartition, spec: OffsetSpec, is_read_committed: bool) -> Result<i64, Error> {
         let found = self.reader.leaders().offsets(std::slice::from_ref(at), spec, is_read_committed).all();
-        let found = found.map_err(|why| format!("{}: {why}", self.name))?;
-        found.get(at).copied().ok_or_else(|| format!("{} did not tell its offsets", self.name))
+        let found = found.map_err(|why| why.about(self.name))?;
+        found.get(at).copied().ok_or_else(|| failure!("{} did not tell its offsets", self.name))
     }
 
     /// Returns the end of a partition. Fails if a transaction is open, because its records cannot be read yet.
-    fn settled_end(&mut self, at: &TopicPartition) -> Result<i64, String> {
+    fn settled_end(&mut self, at: &TopicPartition) -> Result<i64, Error> {
         self.partitions(&at.0)?;
         let end = self.offset(at, OffsetSpec::Latest, false)?;
         match self.offset(at, OffsetSpec::Latest, true)? {
-            stable if stable < end => Err(format!(
+            stable if stable < end => Err(failure!(
                 "{} has an open transaction at offset {stable}; stop its producer, and wait until it has ended",
                 self.name
             )),
@@ -101,8 +102,8 @@ impl Side {
         &mut self,
         at: &TopicPartition,
         range: Range<i64>,
-        mut take: impl FnMut(Record) -> Result<(), String>,
-    ) -> Result<(), String> {
+        mut take: impl FnMut(Record) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         self.partitions(&at.0)?;
         let start = range.start.max(self.offset(at, OffsetSpec::Earliest, false)?);
         if start >= range.end {
@@ -110,17 +111,17 @@ impl Side {
         }
         self.reader.assign(vec![at.clone()], Start::Offset(start));
         while !self.reader.at_end() {
-            let fetched = self.reader.poll(POLL).map_err(|why| format!("{}: {why}", self.name))?;
+            let fetched = self.reader.poll(POLL).map_err(|why| why.about(self.name))?;
             let records = fetched.into_iter().flat_map(|part| part.records);
             records.filter(|record| range.contains(&record.offset)).try_for_each(&mut take)?;
             if self.reader.outage() > TIMEOUT {
-                return Err(format!("{} has not responded for {} s", self.name, TIMEOUT.as_secs()));
+                return Err(failure!("{} has not responded for {} s", self.name, TIMEOUT.as_secs()));
             }
         }
         Ok(())
     }
 
-    fn habits(&mut self, at: &TopicPartition) -> Result<Habits, String> {
+    fn habits(&mut self, at: &TopicPartition) -> Result<Habits, Error> {
         self.partitions(&at.0)?;
         let leaders = self.reader.leaders();
         let node = leaders.of(&at.0, at.1)?;
@@ -133,7 +134,7 @@ impl Side {
         })
     }
 
-    fn sender(&self, (topic, partition): &TopicPartition) -> Result<Sender, String> {
+    fn sender(&self, (topic, partition): &TopicPartition) -> Result<Sender, Error> {
         let options = SendOptions {
             topic: topic.clone(),
             partition: Some(*partition),
@@ -180,11 +181,11 @@ impl Rollback {
     }
 
     /// Checks all that can be checked before the first change.
-    fn plan(&mut self, args: &CopyBackArgs) -> Result<BTreeMap<TopicPartition, Task>, String> {
+    fn plan(&mut self, args: &CopyBackArgs) -> Result<BTreeMap<TopicPartition, Task>, Error> {
         let mut tasks: BTreeMap<TopicPartition, Task> = BTreeMap::new();
         for topic in &args.topics {
             if let Some(row) = self.mirrored.get(topic).filter(|row| row.state != "promoted") {
-                return Err(format!("expected a topic that is promoted, but {topic} is {}; leave it out", row.state));
+                return Err(failure!("expected a topic that is promoted, but {topic} is {}; leave it out", row.state));
             }
             for at in self.here.partitions(topic)? {
                 tasks.entry(at).or_default().is_copied = true;
@@ -193,13 +194,13 @@ impl Rollback {
         for group in &args.groups {
             for side in [&mut self.here, &mut self.source] {
                 if offset_reset::state_with_members(&mut side.groups, group)?.is_some() {
-                    return Err(format!("group {group} has members at {}; stop them", side.name));
+                    return Err(failure!("group {group} has members at {}; stop them", side.name));
                 }
             }
             let offsets = offset_reset::committed(&mut self.here.groups, group)?;
             let is_share = self.here.groups.is_share_group(group)?;
             if !offsets.is_empty() && is_share != self.source.groups.is_share_group(group)? {
-                return Err(format!("group {group} is a share group in only one of the clusters; leave it out"));
+                return Err(failure!("group {group} is a share group in only one of the clusters; leave it out"));
             }
             for (at, offset) in offsets {
                 tasks.entry(at).or_default().positions.insert(group.clone(), offset);
@@ -208,10 +209,11 @@ impl Rollback {
         let mut known = BTreeSet::new();
         for at in tasks.keys() {
             if !known.contains(at) {
-                known.extend(self.source.partitions(&at.0).map_err(|why| format!("{why}; create the topic there"))?);
+                let found = self.source.partitions(&at.0);
+                known.extend(found.map_err(|why| why.reworded(|why| format!("{why}; create the topic there")))?);
             }
             if !known.contains(at) {
-                return Err(format!("the source does not have partition {} of {}; add it there", at.1, at.0));
+                return Err(failure!("the source does not have partition {} of {}; add it there", at.1, at.0));
             }
         }
         Ok(tasks)
@@ -223,10 +225,10 @@ impl Rollback {
         at: &TopicPartition,
         here: &'a [Fingerprint],
         habits: Habits,
-    ) -> Result<(Matcher<'a>, i64), String> {
+    ) -> Result<(Matcher<'a>, i64), Error> {
         let (from, end, mut matcher) = (self.common_end(at), self.source.settled_end(at)?, Matcher::new(here, habits));
         if end < from {
-            return Err(format!("the source ends at offset {end}, but the promotion was at {from}"));
+            return Err(failure!("the source ends at offset {end}, but the promotion was at {from}"));
         }
         self.source.read(at, from..end, |record| {
             matcher.add(&Fingerprint::of(&record, habits));
@@ -236,11 +238,11 @@ impl Rollback {
     }
 
     /// Appends the records with these offsets here to the source.
-    fn append(&mut self, at: &TopicPartition, offsets: &[i64]) -> Result<(), String> {
+    fn append(&mut self, at: &TopicPartition, offsets: &[i64]) -> Result<(), Error> {
         let (Some(first), Some(last)) = (offsets.first(), offsets.last()) else { return Ok(()) };
         let mut sender = self.source.sender(at)?;
         let refused =
-            |LineError { line, why, .. }| format!("the source did not take the record with offset {line}: {why}");
+            |LineError { line, why, .. }| failure!("the source did not take the record with offset {line}: {why}");
         self.here.read(at, *first..last + 1, |record| {
             if offsets.binary_search(&record.offset).is_err() {
                 return Ok(());
@@ -253,7 +255,7 @@ impl Rollback {
     }
 
     /// Copies a partition, and translates the positions in it. Returns the number of records that the source lacked.
-    fn carry_out(&mut self, at: &TopicPartition, task: &mut Task) -> Result<usize, String> {
+    fn carry_out(&mut self, at: &TopicPartition, task: &mut Task) -> Result<usize, Error> {
         let from = self.common_end(at);
         if !task.is_copied && task.positions.values().all(|next| *next <= from) {
             return Ok(0);
@@ -271,19 +273,19 @@ impl Rollback {
             self.append(at, &missing)?;
             (matcher, source_end) = self.compare(at, &here, habits)?;
             if !matcher.missing().is_empty() {
-                return Err("the source does not return all records that were copied".to_owned());
+                return Err("the source does not return all records that were copied".into());
             }
         }
         for next in task.positions.values_mut().filter(|next| **next > from) {
             *next = matcher.position(*next).unwrap_or(source_end);
         }
         if task.is_copied && self.here.settled_end(at)? != end {
-            return Err("a producer still writes to this cluster; stop it".to_owned());
+            return Err("a producer still writes to this cluster; stop it".into());
         }
         Ok(missing.len())
     }
 
-    fn set_offsets(&mut self, group: &str, offsets: &Offsets) -> Result<String, String> {
+    fn set_offsets(&mut self, group: &str, offsets: &Offsets) -> Result<String, Error> {
         let partitions = counted(offsets.len(), "partition");
         if offsets.is_empty() {
             return Ok(format!("Group {group} has no offsets here."));
@@ -297,7 +299,7 @@ impl Rollback {
     }
 }
 
-pub(super) fn run(args: &CopyBackArgs, common: &CommonArgs) -> Result<String, String> {
+pub(super) fn run(args: &CopyBackArgs, common: &CommonArgs) -> Result<String, Error> {
     let client = &mut common.connect(TIMEOUT)?;
     let (mirror, _) = describe_one(client, &args.name)?;
     let is_related = |other: &MirrorRow| other.source_cluster_id == mirror.source_cluster_id;
@@ -311,9 +313,10 @@ pub(super) fn run(args: &CopyBackArgs, common: &CommonArgs) -> Result<String, St
 
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     let mut groups: BTreeMap<String, Offsets> = args.groups.iter().map(|id| (id.clone(), Offsets::new())).collect();
-    let again = |why: String| format!("{why}. The command can be repeated.");
+    let again = |why: Error| why.reworded(|why| format!("{why}. The command can be repeated."));
     for (at, mut task) in rollback.plan(args)? {
-        let count = rollback.carry_out(&at, &mut task).map_err(|why| again(format!("{}-{}: {why}", at.0, at.1)))?;
+        let count =
+            rollback.carry_out(&at, &mut task).map_err(|why| again(why.about(format_args!("{}-{}", at.0, at.1))))?;
         if task.is_copied {
             *counts.entry(at.0.clone()).or_default() += count;
         }
@@ -325,7 +328,9 @@ pub(super) fn run(args: &CopyBackArgs, common: &CommonArgs) -> Result<String, St
     let copied = |(topic, count): (&String, &usize)| format!("{verb} {} of topic {topic}.", counted(count, "record"));
     let mut lines = Vec::from_iter(counts.iter().map(copied));
     for (group, offsets) in &groups {
-        lines.push(rollback.set_offsets(group, offsets).map_err(|why| again(format!("group {group}: {why}")))?);
+        let line =
+            rollback.set_offsets(group, offsets).map_err(|why| again(why.about(format_args!("group {group}"))))?;
+        lines.push(line);
     }
     Ok(output::messages(&lines, common.json))
 }

@@ -6,6 +6,7 @@ use crate::restore::progress::Progress;
 use crate::terminal::note;
 use bytes::Bytes;
 use coreline_client::in_words::printable;
+use coreline_formats::Error;
 use coreline_formats::log::batch;
 use coreline_formats::protocol::backup::RestoreRecordsRequest;
 use futures_util::TryStreamExt;
@@ -30,14 +31,14 @@ struct Copy {
 /// Lets a sender work on another thread, while this one downloads.
 async fn blocking<T: Send + 'static>(
     mut sender: Sender,
-    work: impl FnOnce(&mut Sender) -> Result<T, String> + Send + 'static,
-) -> Result<(T, Sender), String> {
+    work: impl FnOnce(&mut Sender) -> Result<T, Error> + Send + 'static,
+) -> Result<(T, Sender), Error> {
     let working = tokio::task::spawn_blocking(move || work(&mut sender).map(|result| (result, sender)));
     working.await.map_err(|error| error.to_string())?
 }
 
 /// Divides the batches that end within `offsets`, its start excluded and its end included, among requests.
-fn pieces(parts: &[Bytes], offsets: &Range<i64>) -> Result<Vec<Bytes>, String> {
+fn pieces(parts: &[Bytes], offsets: &Range<i64>) -> Result<Vec<Bytes>, Error> {
     let mut pieces = Vec::new();
     for part in parts {
         let mut piece = 0..0;
@@ -78,7 +79,7 @@ fn joined(pieces: Vec<Bytes>) -> Vec<Bytes> {
 }
 
 /// Returns whether all pieces were applied, and the log end.
-fn send_all(sender: &mut Sender, partition: i32, mut end: i64, pieces: Vec<Bytes>) -> Result<(bool, i64), String> {
+fn send_all(sender: &mut Sender, partition: i32, mut end: i64, pieces: Vec<Bytes>) -> Result<(bool, i64), Error> {
     for piece in pieces {
         let response = sender.send(append(partition, end, piece))?;
         end = response.log_end;
@@ -89,7 +90,7 @@ fn send_all(sender: &mut Sender, partition: i32, mut end: i64, pieces: Vec<Bytes
     Ok((true, end))
 }
 
-pub(super) async fn partitions(target: &Target, sources: &[Source<'_>], accepts_loss: bool) -> Result<(), String> {
+pub(super) async fn partitions(target: &Target, sources: &[Source<'_>], accepts_loss: bool) -> Result<(), Error> {
     let left = sources.iter().map(|source| Cell::new(Some(source.bytes()))).collect();
     let (copy, waiting) = (Copy { accepts_loss, left, sent: Cell::default() }, RefCell::new(sources.iter()));
     let (began, all_bytes) = (Instant::now(), sources.iter().map(Source::bytes).sum::<u64>());
@@ -97,11 +98,13 @@ pub(super) async fn partitions(target: &Target, sources: &[Source<'_>], accepts_
     let work = async |_| {
         let mut sender = target.sender()?;
         while let Some(source) = next() {
-            sender =
-                copy.partition(sender, source).await.map_err(|why| format!("partition {}: {why}", source.id.index))?;
+            sender = copy
+                .partition(sender, source)
+                .await
+                .map_err(|why| why.about(format!("partition {}", source.id.index)))?;
             copy.left_of(source).set(None);
         }
-        Ok::<_, String>(())
+        Ok::<_, Error>(())
     };
     let report = async {
         let mut sender = target.sender()?;
@@ -130,23 +133,25 @@ impl Copy {
     }
 
     /// Returns the requests for a run of objects that begins at `offset`, and moves that to its end.
-    fn requests(&self, index: i32, run: Vec<Object>, offset: &mut i64) -> Result<Vec<Bytes>, String> {
+    fn requests(&self, index: i32, run: Vec<Object>, offset: &mut i64) -> Result<Vec<Bytes>, Error> {
         let mut all = Vec::new();
         for (end, parts) in run {
             let offsets = std::mem::replace(offset, end)..end;
-            let lost = |why| format!("offsets {} to {}: {why}", offsets.start, end - 1);
+            let lost = |why: Error| why.about(format!("offsets {} to {}", offsets.start, end - 1));
             match parts {
                 Ok(parts) => all.extend(pieces(&parts, &offsets).map_err(lost)?),
                 Err(why) if self.accepts_loss => {
-                    note(format_args!("lost: partition {index}: {}", printable(&lost(why))))
+                    note(format_args!("lost: partition {index}: {}", printable(lost(why).message())))
                 }
-                Err(why) => return Err(lost(why) + ". To continue without them, add --accept-loss"),
+                Err(why) => {
+                    return Err(lost(why).reworded(|why| format!("{why}. To continue without them, add --accept-loss")));
+                }
             }
         }
         Ok(joined(all))
     }
 
-    async fn partition(&self, sender: Sender, source: &Source<'_>) -> Result<Sender, String> {
+    async fn partition(&self, sender: Sender, source: &Source<'_>) -> Result<Sender, Error> {
         let index = source.id.index.0;
         let (mut end, mut sender) = blocking(sender, move |sender| sender.end_of(index)).await?;
         loop {
@@ -164,7 +169,7 @@ impl Copy {
         mut end: i64,
         mut sender: Sender,
         source: &Source<'_>,
-    ) -> Result<((bool, i64), Sender), String> {
+    ) -> Result<((bool, i64), Sender), Error> {
         let (index, mut offset) = (source.id.index.0, end.max(source.start));
         // An earlier run may have copied a part.
         let part_left = (source.end() - offset).max(0) as f64 / (source.end() - source.start).max(1) as f64;

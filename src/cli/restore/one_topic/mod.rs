@@ -33,6 +33,7 @@ use coreline_config::deletion::PROTECTION;
 use coreline_config::retention::KEYS;
 use coreline_config::tiering::{ENABLE, is_enabled};
 use coreline_config::{TOPIC_KEYS, topic_key};
+use coreline_formats::{Error, failure};
 use coreline_tiering::{Bucket, Origin};
 use plan::TopicPlan;
 use positions::Position;
@@ -60,13 +61,13 @@ async fn choose(
     archive: &Archive,
     topic: &str,
     begun: Option<Name>,
-) -> Result<(Choice, Backup), String> {
+) -> Result<(Choice, Backup), Error> {
     let (head, _) = archive.head().await?.ok_or(NO_BACKUP)?;
     let has_topic = |backup: &Backup| backup.image().is_ok_and(|image| find(&image, topic).is_some());
     if let Some(name) = begun
         && let Err(why) = archive.backup(name).await?
     {
-        return Err(format!(
+        return Err(failure!(
             "the restore has begun from backup {name}, which is no longer kept: {why}. Delete the new topic, and restore it again"
         ));
     }
@@ -83,7 +84,7 @@ async fn choose(
     }
     match earlier_backup(archive, &names, has_topic).await? {
         Some((latest, _)) => choose_unchanged(archive, &head, &latest.index.into()).await,
-        None => Err(not_found("topic", topic) + " in any backup"),
+        None => Err(failure!("{} in any backup", not_found("topic", topic))),
     }
 }
 
@@ -108,15 +109,15 @@ fn lost_defaults(backup: &Backup, own: &Settings, effective: &Settings) -> Setti
 }
 
 /// Finds the topic in the chosen backup, and checks that it can be restored.
-fn restorable<'a>(old: &'a ClusterImage, choice: &Choice, from: &str) -> Result<&'a TopicImage, String> {
+fn restorable<'a>(old: &'a ClusterImage, choice: &Choice, from: &str) -> Result<&'a TopicImage, Error> {
     let topic = find(old, from)
-        .ok_or_else(|| not_found("topic", from) + &format!(" in the backup of {}", when(choice.latest.time_ms)))?;
+        .ok_or_else(|| failure!("{} in the backup of {}", not_found("topic", from), when(choice.latest.time_ms)))?;
     let (from, backup) = (printable(from), choice.latest.index);
     if choice.deleted.contains(&topic.id) {
-        return Err(format!("topic {from} was purged from the backups"));
+        return Err(failure!("topic {from} was purged from the backups"));
     }
     if is_restoring(topic) {
-        return Err(format!("topic {from} was itself being restored in backup {backup}: choose another one"));
+        return Err(failure!("topic {from} was itself being restored in backup {backup}: choose another one"));
     }
     Ok(topic)
 }
@@ -142,7 +143,7 @@ impl NewTopic {
         target: &mut Target,
         (backup, topic): (&Backup, &TopicImage),
         (mark, begun): (String, Option<String>),
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         let change = |text: &String| crate::units::setting(text).map(|(name, value)| (name.to_owned(), value));
         let mut changes = args.set.iter().map(change).collect::<Result<Settings, _>>()?;
         changes.remove(RESTORING_FROM);
@@ -161,7 +162,7 @@ impl NewTopic {
         }
         effective.extend(settings.clone());
         if target.is_rehearsal && is_enabled(&effective) {
-            return Err(format!(
+            return Err(failure!(
                 "the cluster is a rehearsal, which cannot upload the records of a tiered topic. Add --set {ENABLE}=false"
             ));
         }
@@ -178,7 +179,7 @@ fn replicas_of(topic: &TopicImage) -> usize {
 }
 
 /// Names the permissions that the user lacks to set these positions.
-fn missing_rights(target: &Target, positions: &[Position], to: &str) -> Result<Option<String>, String> {
+fn missing_rights(target: &Target, positions: &[Position], to: &str) -> Result<Option<String>, Error> {
     let (mut client, mut missing) = (target.client()?, BTreeSet::new());
     for position in positions {
         missing.extend(rights::missing_for_group(&mut client, &position.group, to)?);
@@ -188,11 +189,7 @@ fn missing_rights(target: &Target, positions: &[Position], to: &str) -> Result<O
     }))
 }
 
-pub(super) async fn run(
-    args: &RestoreArgs,
-    (from, to): (&str, &str),
-    store: (&Bucket, &Archive),
-) -> Result<(), String> {
+pub(super) async fn run(args: &RestoreArgs, (from, to): (&str, &str), store: (&Bucket, &Archive)) -> Result<(), Error> {
     crate::dry_run::check_not_internal(to)?;
     let access = args.common.access(TIMEOUT)?;
     let mut target = Target::connect(args.common.access(TIMEOUT)?, to)?;
@@ -204,7 +201,7 @@ pub(super) async fn run(
     let mark = format!("{name}/{}", topic.id);
     if let Some(begun) = begun.as_ref().filter(|begun| begun.trim_end_matches(AWAITS_POSITIONS) != mark) {
         let (to, begun) = (printable(to), printable(begun));
-        return Err(format!(
+        return Err(failure!(
             "topic {to} is being restored from {begun}, not from {mark}. Delete it, or choose another name"
         ));
     }
@@ -225,7 +222,8 @@ pub(super) async fn run(
     warnings.extend(choice.losses.iter().map(|loss| format!("this lacks {loss}")));
     warnings.extend([choice.warning.clone(), fewer, unread.clone(), missing.clone()].into_iter().flatten());
     let had_name = topic.trashed.as_ref().map_or(&topic.name, |trashed| &trashed.name);
-    let lost_denials = denials::lost(&access, (had_name, to), old.security.acls.iter()).unwrap_or_else(|why| vec![why]);
+    let lost_denials =
+        denials::lost(&access, (had_name, to), old.security.acls.iter()).unwrap_or_else(|why| vec![why.into_message()]);
     let mut objections = Vec::from_iter(
         (!lost_denials.is_empty()).then(|| format!("{to} may be open to more clients than {had_name} was")),
     );
@@ -250,29 +248,29 @@ pub(super) async fn run(
     }
     let loses_records = !choice.losses.is_empty() || sources.iter().any(|source| !source.losses.is_empty());
     if loses_records && !args.accept_loss {
-        return Err(refusal(super::WOULD_LOSE, &["--accept-loss"]));
+        return Err(refusal(super::WOULD_LOSE, &["--accept-loss"]).into());
     }
     // A group without a position skips its backlog by default.
     if let Some(unread) = unread.filter(|_| !args.accept_loss) {
-        return Err(refusal(&unread, &["--accept-loss"]));
+        return Err(refusal(&unread, &["--accept-loss"]).into());
     }
     if !namesakes.is_empty() {
         let what = "this restores the newest of several topics with this name, and the plan names the others";
-        return Err(refusal(what, &["--backup", &name.to_string()]));
+        return Err(refusal(what, &["--backup", &name.to_string()]).into());
     }
     if let Some(missing) = missing {
-        return Err(refusal(&missing, &["--no-groups"]));
+        return Err(refusal(&missing, &["--no-groups"]).into());
     }
     if !objections.is_empty() && !args.force {
-        return Err(refusal(&objections.join("; "), &["--force"]));
+        return Err(refusal(&objections.join("; "), &["--force"]).into());
     }
     if !plan.expiry.warnings.is_empty() && !args.accept_loss {
-        return Err(refusal(&plan.expiry.warnings.join("; "), &["--accept-loss"]));
+        return Err(refusal(&plan.expiry.warnings.join("; "), &["--accept-loss"]).into());
     }
     if args.dry_run.is_on { Ok(()) } else { carry_out(&plan, target, args).await }
 }
 
-async fn carry_out(plan: &TopicPlan<'_>, mut target: Target, args: &RestoreArgs) -> Result<(), String> {
+async fn carry_out(plan: &TopicPlan<'_>, mut target: Target, args: &RestoreArgs) -> Result<(), Error> {
     let TopicPlan { new, to, .. } = plan;
     if new.begun.is_none() {
         target.create(new.shape, &new.settings, Mode::Apply)?;
@@ -283,7 +281,7 @@ async fn carry_out(plan: &TopicPlan<'_>, mut target: Target, args: &RestoreArgs)
         if new.awaits_positions() {
             let refused = target.set_positions(plan.positions)?;
             if let Some((Position { group, .. }, why)) = refused.first().filter(|_| !args.force) {
-                return Err(format!(
+                return Err(failure!(
                     "the position of group {} cannot be set: {}. Stop its consumers, or add --force to go on without it",
                     printable(group),
                     why.trim_end_matches('.')
@@ -297,7 +295,8 @@ async fn carry_out(plan: &TopicPlan<'_>, mut target: Target, args: &RestoreArgs)
     };
     let to = printable(to);
     fill.await.map_err(|why| {
-        format!("{why}\nTopic {to} is incomplete, and clients cannot use it. Repeat the command, or delete the topic")
+        let advice = "Repeat the command, or delete the topic";
+        why.reworded(|why| format!("{why}\nTopic {to} is incomplete, and clients cannot use it. {advice}"))
     })?;
     note(format_args!("Topic {to} is restored."));
     Ok(())

@@ -5,6 +5,7 @@ use crate::restore::backup_selection::{NO_BACKUP, when};
 use crate::table::shell_word;
 use coreline_backup::{Archive, Name};
 use coreline_client::in_words::{counted, printable};
+use coreline_formats::Error;
 use coreline_formats::ids::TopicId;
 use futures_util::TryStreamExt;
 use std::collections::BTreeSet;
@@ -15,7 +16,7 @@ pub(super) async fn warnings(
     archive: &Archive,
     name: &str,
     (newest, chosen): (Name, TopicId),
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, Error> {
     let kept = archive.head().await?.ok_or(NO_BACKUP)?.0.additions.kept;
     let indexes = BTreeSet::from_iter(kept.before_deletions().chain([newest]));
     let mut backups = pin!(archive.backups(indexes.into_iter().rev()));

@@ -11,6 +11,7 @@ use coreline_coordinators::groups::records::{Key, OffsetCommitValue};
 use coreline_coordinators::groups::share::records::ShareKey;
 use coreline_coordinators::share_state::progress::Stored;
 use coreline_coordinators::share_state::snapshot::Snapshot;
+use coreline_formats::Error;
 use coreline_formats::ids::{ProducerId, TopicId};
 use coreline_formats::log::batch;
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
@@ -59,7 +60,7 @@ impl<'a> Replay<'a> {
     }
 
     /// Returns `None` for a record about something else.
-    fn place(&self, key: &Key, value: &[u8]) -> Result<Option<Place>, String> {
+    fn place(&self, key: &Key, value: &[u8]) -> Result<Option<Place>, Error> {
         match key {
             Key::OffsetCommit { topic, .. } => {
                 let OffsetCommitValue { offset, metadata, commit_timestamp_ms, topic_id, .. } =
@@ -76,7 +77,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    fn apply(&mut self, producer: Option<ProducerId>, key: &[u8], value: Option<&[u8]>) -> Result<(), String> {
+    fn apply(&mut self, producer: Option<ProducerId>, key: &[u8], value: Option<&[u8]>) -> Result<(), Error> {
         let Some(key) = Key::decode(key).map_err(|error| error.to_string())? else { return Ok(()) };
         let place = value.map(|value| self.place(&key, value)).transpose()?.flatten();
         if let Some(producer) = producer {
@@ -95,7 +96,7 @@ impl<'a> Replay<'a> {
     }
 
     /// Applies the batches that end after `start`.
-    fn add(&mut self, chunk: &[u8], start: i64) -> Result<(), String> {
+    fn add(&mut self, chunk: &[u8], start: i64) -> Result<(), Error> {
         for found in batch::batches(chunk) {
             let (header, range) = found.map_err(|error| error.to_string())?;
             if let Some(marker) = read_marker(&header, &chunk[range.clone()]) {
@@ -116,13 +117,13 @@ impl<'a> Replay<'a> {
     }
 
     /// Reads a partition. Returns why its positions may be missing or old, if they may.
-    async fn read(&mut self, archive: &Archive, chain: &Chain) -> Result<Option<String>, String> {
+    async fn read(&mut self, archive: &Archive, chain: &Chain) -> Result<Option<String>, Error> {
         let (mut chunks, mut fault) =
             (stream::iter(&chain.chunks).map(|chunk| archive.chunk(chunk)).buffered(CHUNKS_AT_ONCE), None);
         while let Some(read) = chunks.next().await {
             fault = read?.and_then(|bytes: Bytes| self.add(&bytes, chain.start)).err().or(fault);
         }
-        Ok(fault)
+        Ok(fault.map(Error::into_message))
     }
 }
 
@@ -158,14 +159,14 @@ pub(super) async fn read(
     (archive, backup): (&Archive, &Backup),
     (image, topic): (&ClusterImage, &TopicImage),
     sources: &[Source<'_>],
-) -> Result<(Vec<Position>, Option<String>), String> {
+) -> Result<(Vec<Position>, Option<String>), Error> {
     let offsets_topic = image.topic(OFFSETS_TOPIC).map(|topic| topic.id);
     let chains = backup.chains.iter().filter(|(id, _)| Some(id.topic) == offsets_topic);
     let replays = stream::iter(chains).map(async |(id, chain)| {
         let mut replay = Replay::new(topic.id, &topic.name);
         let gap = backup.details.as_ref().and_then(|details| details.gaps.get(id).cloned());
         let fault = replay.read(archive, chain).await?.or(gap);
-        Ok::<_, String>((replay.current, fault.map(|why| format!("{OFFSETS_TOPIC}-{}: {why}", id.index))))
+        Ok::<_, Error>((replay.current, fault.map(|why| format!("{OFFSETS_TOPIC}-{}: {why}", id.index))))
     });
     let replays: Vec<_> = replays.buffered(PARTITIONS_AT_ONCE).try_collect().await?;
     let fault = replays.iter().find_map(|(_, fault)| fault.as_ref());

@@ -5,6 +5,7 @@ use super::source::Source;
 use crate::restore::{REQUESTS_AT_ONCE, expired_before};
 use coreline_client::in_words::{bytes, counted};
 use coreline_client::now_ms;
+use coreline_formats::Error;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 /// An estimate: retention deletes whole segments, and timestamps need not ascend.
@@ -16,7 +17,7 @@ pub(super) struct Expiry {
 
 impl Expiry {
     /// Applies the effective settings of the new topic.
-    pub(super) async fn of(sources: &[Source<'_>], settings: &Settings) -> Result<Self, String> {
+    pub(super) async fn of(sources: &[Source<'_>], settings: &Settings) -> Result<Self, Error> {
         let deletes = settings.get("cleanup.policy").is_some_and(|policy| policy.contains("delete"));
         let limit = |key: &str| settings.get(key)?.trim().parse::<i64>().ok().filter(|limit| deletes && *limit >= 0);
         let mut expiry = Self { offsets: vec![0; sources.len()], warnings: Vec::new() };

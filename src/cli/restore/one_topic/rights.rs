@@ -5,6 +5,7 @@ use coreline_client::in_words::printable;
 use coreline_client::nodes::Allowed;
 use coreline_connection::{Client, Commit, commit_errors, commit_request, topic_name};
 use coreline_formats::error_code::ErrorCode;
+use coreline_formats::{Error, failure};
 use coreline_security::acl_binding::Operation;
 use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -12,7 +13,7 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 const ON_TOPIC: [Operation; 3] = [Operation::Create, Operation::DescribeConfigs, Operation::AlterConfigs];
 
 /// Fails with all permissions that the user lacks to restore the records of a topic.
-pub(super) fn check(client: &mut Client, topic: &str) -> Result<(), String> {
+pub(super) fn check(client: &mut Client, topic: &str) -> Result<(), Error> {
     let on_cluster = Admin::new(client).allowed_on_cluster()?;
     let wanted = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
     let request = MetadataRequest::default().with_topics(Some(vec![wanted])).with_allow_auto_topic_creation(false);
@@ -33,11 +34,11 @@ pub(super) fn check(client: &mut Client, topic: &str) -> Result<(), String> {
     if missing.is_empty() {
         return Ok(());
     }
-    Err(format!("nothing was changed, because these permissions are missing: {}", missing.join("; ")))
+    Err(failure!("nothing was changed, because these permissions are missing: {}", missing.join("; ")))
 }
 
 /// Returns the permission that the user lacks to set the position of a group in a topic.
-pub(super) fn missing_for_group(client: &mut Client, group: &str, topic: &str) -> Result<Option<String>, String> {
+pub(super) fn missing_for_group(client: &mut Client, group: &str, topic: &str) -> Result<Option<String>, Error> {
     // No topic has this partition, so any broker checks the permissions, and nothing reaches a coordinator.
     let response = client.call(&commit_request(group, [(topic, i32::MAX, Commit::at(0))]))?;
     let code = commit_errors(&response).next().map(|(_, _, code)| ErrorCode::from(code));

@@ -7,6 +7,7 @@ use coreline_client::in_words::counted;
 use coreline_cluster::controller::TopicImage;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::batch;
+use coreline_formats::{Error, failure};
 use coreline_tiering::{Bucket, Manifest, Origin, TierError};
 use futures_util::future::{LocalBoxFuture, ready, try_join_all};
 use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
@@ -17,9 +18,9 @@ const RUN_BYTES: u64 = 4 << 20;
 const RUNS_AT_ONCE: usize = 4;
 
 /// The offset after the batches of one object, and these, or why that object is missing or corrupt.
-pub(super) type Object = (i64, Result<Vec<Bytes>, String>);
+pub(super) type Object = (i64, Result<Vec<Bytes>, Error>);
 /// The size of an object, and its download, which begins when it is polled.
-type Unread<'a> = (u64, LocalBoxFuture<'a, Result<Object, String>>);
+type Unread<'a> = (u64, LocalBoxFuture<'a, Result<Object, Error>>);
 
 pub(super) struct Source<'a> {
     store: (&'a Bucket, &'a Archive),
@@ -41,12 +42,12 @@ impl<'a> Source<'a> {
         store: (&'a Bucket, &'a Archive),
         (origin, backup): (Origin, &'a Backup),
         topic: &TopicImage,
-    ) -> Result<Vec<Self>, String> {
+    ) -> Result<Vec<Self>, Error> {
         let names = store.1.names().await?;
         let survey =
             async |index| {
                 let id = topic.partition_id(index);
-                let chain = backup.chains.get(&id).ok_or_else(|| format!("backups do not have {}", topic.name))?;
+                let chain = backup.chains.get(&id).ok_or_else(|| failure!("backups do not have {}", topic.name))?;
                 let (losses, notes) = (Vec::new(), Vec::new());
                 let mut source = Self { store, id, chain, manifest: None, start: chain.start, losses, notes };
                 source.add_tiered(origin).await.map_err(|error| error.to_string())?;
@@ -58,7 +59,7 @@ impl<'a> Source<'a> {
                 source
                     .notes
                     .extend(gap.map(|why| format!("offsets from {} on, which could not be copied: {why}", chain.end)));
-                Ok::<_, String>(source)
+                Ok::<_, Error>(source)
             };
         stream::iter(0..topic.partitions.len()).map(survey).buffered(REQUESTS_AT_ONCE).try_collect().await
     }
@@ -116,7 +117,7 @@ impl<'a> Source<'a> {
     }
 
     /// Returns the first offset whose record is not older than `time_ms`, if timestamps ascend. It downloads few chunks.
-    pub(super) async fn first_since(&self, time_ms: i64) -> Result<i64, String> {
+    pub(super) async fn first_since(&self, time_ms: i64) -> Result<i64, Error> {
         if let Some(manifest) = &self.manifest {
             let first = self.store.0.first_object_since(self.id, manifest, (self.start, time_ms)).await;
             if let Some(first) = first.map_err(|error| error.to_string())?.filter(|first| *first < self.chain.start) {
@@ -135,7 +136,7 @@ impl<'a> Source<'a> {
     }
 
     /// A chunk that is lost does not count as expired.
-    async fn first_in(&self, chunk: &Chunk, time_ms: i64) -> Result<Option<i64>, String> {
+    async fn first_in(&self, chunk: &Chunk, time_ms: i64) -> Result<Option<i64>, Error> {
         let Ok(bytes) = self.store.1.chunk(chunk).await? else { return Ok(Some(chunk.base)) };
         let mut headers = batch::batches(&bytes).map_while(Result::ok).map(|(header, _)| header);
         // Records without timestamps are as old as their new segment.
@@ -144,12 +145,12 @@ impl<'a> Source<'a> {
     }
 
     /// Lists the objects that end after `offset`.
-    fn unread(&self, offset: i64) -> impl Stream<Item = Result<Unread<'_>, String>> {
+    fn unread(&self, offset: i64) -> impl Stream<Item = Result<Unread<'_>, Error>> {
         let ((bucket, archive), tiered_end) = (self.store, self.chain.start);
         let manifest = self.manifest.as_ref().filter(|_| offset < tiered_end);
         let tiered = stream::iter(manifest).flat_map(move |manifest| bucket.unread_objects(self.id, manifest, offset));
         let tiered = tiered.try_take_while(move |(offsets, ..)| ready(Ok(offsets.start < tiered_end)));
-        let tiered = tiered.map_err(|error| error.to_string()).map_ok(move |(offsets, size, download)| {
+        let tiered = tiered.map_err(|error| failure!("{error}")).map_ok(move |(offsets, size, download)| {
             let object = async move { Ok((offsets.end.min(tiered_end), download.await.map_err(|e| e.to_string())?)) };
             (size, object.boxed_local())
         });
@@ -162,7 +163,7 @@ impl<'a> Source<'a> {
 
     /// Downloads the objects that end after `offset`, many at once, and returns them in runs of consecutive ones. An object may have
     /// batches before that offset, and after its end.
-    pub(super) fn read(&self, offset: i64) -> impl Stream<Item = Result<Vec<Object>, String>> {
+    pub(super) fn read(&self, offset: i64) -> impl Stream<Item = Result<Vec<Object>, Error>> {
         let runs = stream::try_unfold(self.unread(offset).boxed_local().fuse(), |mut unread| async move {
             let (mut run, mut run_bytes) = (Vec::new(), 0);
             while run.len() < RUN_OBJECTS_MAX
@@ -172,7 +173,7 @@ impl<'a> Source<'a> {
                 run_bytes += size;
                 run.push(download);
             }
-            Ok::<_, String>((!run.is_empty()).then(|| (try_join_all(run), unread)))
+            Ok::<_, Error>((!run.is_empty()).then(|| (try_join_all(run), unread)))
         });
         runs.try_buffered(RUNS_AT_ONCE)
     }

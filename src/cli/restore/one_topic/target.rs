@@ -7,13 +7,14 @@ use coreline_client::in_words::{not_hosted, printable};
 use coreline_client::leaders::Leaders;
 use coreline_client::settings::{Extra, Kind};
 use coreline_client::topic_changes::{Mode, check};
-use coreline_client::{Admin, ClusterAccess, Outage, Trouble, call_coreline};
+use coreline_client::{Admin, ClusterAccess, Outage, call_coreline, refused_with_reason};
 use coreline_cluster::controller::object_store::production_of;
 use coreline_config::backup::RESTORING_FROM;
 use coreline_connection::{Client, Commit, commit_errors, commit_request, retry};
 use coreline_formats::error_code::ErrorCode as Code;
 use coreline_formats::protocol::backup::{RestoreRecordsRequest, RestoreRecordsResponse};
 use coreline_formats::protocol::retriable_errors::Cause;
+use coreline_formats::{Error, ErrorKind, failure};
 use kafka_protocol::messages::OffsetCommitResponse;
 use std::time::{Duration, Instant};
 use uuid::Uuid;
@@ -39,30 +40,32 @@ fn may_pass(code: i16) -> bool {
     Cause::of(code).may_pass() || matches!(Code::from(code), Code::UnknownTopicId | Code::OffsetOutOfRange)
 }
 
-fn checked(response: RestoreRecordsResponse) -> Result<RestoreRecordsResponse, Trouble> {
-    match (response.error_code, Trouble::with_reason(response.error_code, response.error_message.as_deref())) {
-        (0, _) => Ok(response),
-        (code, trouble) if may_pass(code) => Err(Trouble::Passing(trouble.into())),
-        (_, trouble) => Err(trouble),
+fn checked(response: RestoreRecordsResponse) -> Result<RestoreRecordsResponse, Error> {
+    if response.error_code == 0 {
+        return Ok(response);
     }
+    let refusal = refused_with_reason(response.error_code, response.error_message.as_deref());
+    Err(if may_pass(response.error_code) { Error::transient(refusal.into_message()) } else { refusal })
 }
 
 /// Repeats a call during an outage of the cluster.
-fn patiently<T>(mut call: impl FnMut() -> Result<T, Trouble>) -> Result<T, String> {
+fn patiently<T>(mut call: impl FnMut() -> Result<T, Error>) -> Result<T, Error> {
     let mut outage = Outage::default();
     let attempt = || {
         let result = call();
-        if let Err(Trouble::Passing(why)) = &result {
-            outage.note(why);
+        if let Err(why) = &result
+            && why.is_transient()
+        {
+            outage.note(why.message());
         }
         result
     };
-    Ok(retry(Instant::now() + OUTAGE_MAX, RETRY, attempt, |result| matches!(result, Err(Trouble::Passing(_))))?)
+    retry(Instant::now() + OUTAGE_MAX, RETRY, attempt, |result| result.as_ref().is_err_and(Error::is_transient))
 }
 
 impl Target {
     /// Checks that the cluster can restore topics, and that the user may.
-    pub(super) fn connect(access: ClusterAccess, name: &str) -> Result<Self, String> {
+    pub(super) fn connect(access: ClusterAccess, name: &str) -> Result<Self, Error> {
         let mut client = Client::connect(&access.servers, &access.options)?;
         rights::check(&mut client, name)?;
         checked(call_coreline(&mut client, &RestoreRecordsRequest::default())?)?;
@@ -76,12 +79,12 @@ impl Target {
         Ok(Self { access, name: name.to_owned(), id, brokers, is_rehearsal })
     }
 
-    pub(super) fn client(&self) -> Result<Client, Trouble> {
+    pub(super) fn client(&self) -> Result<Client, Error> {
         Ok(Client::connect(&self.access.servers, &self.access.options)?)
     }
 
     /// Returns the effective settings of the topic.
-    pub(super) fn settings(&self) -> Result<Settings, String> {
+    pub(super) fn settings(&self) -> Result<Settings, Error> {
         let mut client = self.client()?;
         let results = Admin::new(&mut client).describe_configs(Kind::Topic, &[&self.name], None, Extra::Nothing)?;
         let found = results.first().ok_or_else(|| not_hosted("topic", &self.name))?;
@@ -94,12 +97,12 @@ impl Target {
     }
 
     /// Returns what an earlier run has begun to restore into the topic; `None` if it does not exist.
-    pub(super) fn begun_from(&self) -> Result<Option<String>, String> {
+    pub(super) fn begun_from(&self) -> Result<Option<String>, Error> {
         if self.id.is_nil() {
             return Ok(None);
         }
         let exists = || {
-            format!(
+            failure!(
                 "topic {} already exists, and is complete. A client may have created it again. Choose another name with --as, or \
                  turn auto.create.topics.enable off and delete it",
                 printable(&self.name)
@@ -114,7 +117,7 @@ impl Target {
         (partitions, replicas): (usize, usize),
         settings: &Settings,
         mode: Mode,
-    ) -> Result<Settings, String> {
+    ) -> Result<Settings, Error> {
         let shape = (i32::try_from(partitions).unwrap_or(i32::MAX), i16::try_from(replicas).unwrap_or(i16::MAX));
         let settings = settings.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let created = Admin::new(&mut self.client()?).create_equal_topics(
@@ -133,20 +136,20 @@ impl Target {
     }
 
     /// Opens connections for one thread.
-    pub(super) fn sender(&self) -> Result<Sender, String> {
+    pub(super) fn sender(&self) -> Result<Sender, Error> {
         let leaders = Leaders::connect(&self.access.servers, &self.access.options)?;
         Ok(Sender { leaders, name: self.name.clone(), id: self.id, is_current: false })
     }
 
     /// Sets the positions of groups. Returns those that their coordinators refuse, each with the reason.
-    pub(super) fn set_positions<'a>(&self, all: &'a [Position]) -> Result<Vec<(&'a Position, String)>, String> {
+    pub(super) fn set_positions<'a>(&self, all: &'a [Position]) -> Result<Vec<(&'a Position, String)>, Error> {
         let (mut groups, mut refused) = (Groups::connect(&self.access.servers, &self.access.options)?, Vec::new());
         for position in all {
             let refusal = patiently(|| match self.set_position(&mut groups, position) {
-                Err(Trouble::Refused(code, why)) if Code::from(code) == Code::UnknownTopicOrPartition => {
-                    Err(Trouble::Passing(why))
+                Err(why) if why.has_code(Code::UnknownTopicOrPartition) && why.kind() == ErrorKind::Refused => {
+                    Err(Error::transient(why.into_message()))
                 }
-                Err(Trouble::Refused(_, why)) => Ok(Some(why)),
+                Err(why) if why.kind() == ErrorKind::Refused => Ok(Some(why.into_message())),
                 other => other.map(|()| None),
             })?;
             refused.extend(refusal.map(|why| (position, why)));
@@ -154,15 +157,11 @@ impl Target {
         Ok(refused)
     }
 
-    fn set_position(
-        &self,
-        groups: &mut Groups,
-        Position { group, is_share, places }: &Position,
-    ) -> Result<(), Trouble> {
+    fn set_position(&self, groups: &mut Groups, Position { group, is_share, places }: &Position) -> Result<(), Error> {
         // A coordinator that does not know the topic yet would refuse a group that has members.
         let known = groups.call_coordinator(group, |client| client.metadata(Some(&[&self.name])), |_| 0)?;
         if known.topics.get(&self.name).is_none_or(|topic| topic.id != self.id) {
-            return Err(Trouble::Passing(format!("the coordinator of {} does not know the topic", printable(group))));
+            return Err(Error::transient(format!("the coordinator of {} does not know the topic", printable(group))));
         }
         if *is_share {
             let offsets = places.iter().map(|(index, place)| ((self.name.clone(), *index), place.offset));
@@ -182,19 +181,19 @@ impl Target {
     }
 
     /// Changes the mark of the topic. Without one, clients can use it.
-    pub(super) fn mark(&self, mark: Option<&str>) -> Result<(), String> {
+    pub(super) fn mark(&self, mark: Option<&str>) -> Result<(), Error> {
         // Settings are changed by name, and the topic may have been replaced.
         self.sender()?.end_of(0)?;
         self.alter(&[(RESTORING_FROM, mark)], Mode::Apply)
     }
 
     /// Changes settings of the topic that an earlier run has created.
-    pub(super) fn change(&self, changes: &Settings, mode: Mode) -> Result<(), String> {
+    pub(super) fn change(&self, changes: &Settings, mode: Mode) -> Result<(), Error> {
         let changes = Vec::from_iter(changes.iter().map(|(name, value)| (name.as_str(), Some(value.as_str()))));
         if changes.is_empty() { Ok(()) } else { self.alter(&changes, mode) }
     }
 
-    fn alter(&self, changes: &[(&str, Option<&str>)], mode: Mode) -> Result<(), String> {
+    fn alter(&self, changes: &[(&str, Option<&str>)], mode: Mode) -> Result<(), Error> {
         patiently(|| {
             let refused = Admin::new(&mut self.client()?).change_settings(
                 Kind::Topic,
@@ -217,7 +216,7 @@ pub(super) struct Sender {
 }
 
 impl Sender {
-    pub(super) fn send(&mut self, request: RestoreRecordsRequest) -> Result<RestoreRecordsResponse, String> {
+    pub(super) fn send(&mut self, request: RestoreRecordsRequest) -> Result<RestoreRecordsResponse, Error> {
         let request = RestoreRecordsRequest { topic: self.id, ..request };
         patiently(|| {
             if !std::mem::take(&mut self.is_current) {
@@ -231,7 +230,7 @@ impl Sender {
     }
 
     /// Returns the committed end of a partition.
-    pub(super) fn end_of(&mut self, partition: i32) -> Result<i64, String> {
+    pub(super) fn end_of(&mut self, partition: i32) -> Result<i64, Error> {
         Ok(self.send(append(partition, -1, bytes::Bytes::new()))?.log_end)
     }
 }

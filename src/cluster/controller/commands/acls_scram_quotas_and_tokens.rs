@@ -66,7 +66,7 @@ impl RoleAlteration {
             )));
         }
         for user in &self.users {
-            check_membership(&self.role, user).map_err(invalid)?;
+            check_membership(&self.role, user).map_err(|why| invalid(why.into_message()))?;
             let roles = image.security.acls.roles().of_user(user);
             if self.are_members && roles.names().len() >= GROUPS_MAX && !roles.contains(&self.role) {
                 let message =

@@ -11,13 +11,14 @@ use crate::controller::records::MetadataRecord;
 use crate::controller::{BrokerList, Shortfall};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
+use coreline_formats::{Error, failure};
 use std::collections::BTreeSet;
 
 /// Returns the first problem that `find` has with a partition, and the number of further partitions with one.
 fn check_partitions(
     image: &ClusterImage,
     find: impl Fn(&TopicImage, &PartitionImage) -> Option<String>,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let find = &find;
     let mut problems = image.topics().flat_map(|topic| {
         let numbered = topic.partitions.iter().enumerate();
@@ -32,11 +33,11 @@ fn check_partitions(
     let purge = topic.trashed.as_ref().map_or_else(String::new, |trashed| {
         format!(". The topic is in the trash: undelete it first, or run `coreline topic purge {}`", trashed.name)
     });
-    Err(format!("{}-{index} {problem}{more}{purge}", topic.name))
+    Err(failure!("{}-{index} {problem}{more}{purge}", topic.name))
 }
 
 /// Checks that writes and changes of the metadata go on while a broker, and all others in maintenance, are down.
-pub(super) fn check_maintenance(image: &ClusterImage, broker: BrokerId, context: &Context<'_>) -> Result<(), String> {
+pub(super) fn check_maintenance(image: &ClusterImage, broker: BrokerId, context: &Context<'_>) -> Result<(), Error> {
     let stays = |id: BrokerId| id != broker && !image.balancing.is_in_maintenance(id);
     let problem = |topic: &TopicImage, partition: &PartitionImage| {
         if !partition.isr.contains(&broker) {
@@ -61,7 +62,7 @@ pub(super) fn check_maintenance(image: &ClusterImage, broker: BrokerId, context:
     };
     check_partitions(image, problem)
         .and_then(|()| check_quorum_without(image, broker, context))
-        .map_err(|why| format!("broker {broker} cannot enter maintenance: {why}"))
+        .map_err(|why| why.about(format_args!("broker {broker} cannot enter maintenance")))
 }
 
 /// Returns the number of voters that `remain`, and how many of them stay `up`, unless these are a majority.
@@ -75,7 +76,7 @@ fn lacks_majority(
 }
 
 /// Checks that the quorum keeps its majority while a broker is down: now, and once the decommissioned voters have left it.
-fn check_quorum_without(image: &ClusterImage, broker: BrokerId, context: &Context<'_>) -> Result<(), String> {
+fn check_quorum_without(image: &ClusterImage, broker: BrokerId, context: &Context<'_>) -> Result<(), Error> {
     if !image.is_voter(broker) {
         return Ok(());
     }
@@ -90,15 +91,15 @@ fn check_quorum_without(image: &ClusterImage, broker: BrokerId, context: &Contex
         "Add voters with `coreline quorum add` until there are 3. A graceful shutdown also moves leadership, but topics \
          and leaders cannot change until the node is back"
     };
-    Err(format!("only {left} of {voters} controllers would be left, which stops the quorum. {next}"))
+    Err(failure!("only {left} of {voters} controllers would be left, which stops the quorum. {next}"))
 }
 
 /// Checks that every partition can keep its replication factor and its number of racks without a broker.
-pub(super) fn check_decommission(image: &ClusterImage, broker: BrokerId) -> Result<(), String> {
+pub(super) fn check_decommission(image: &ClusterImage, broker: BrokerId) -> Result<(), Error> {
     let remaining = || image.brokers.iter().filter(|(id, _)| **id != broker && !image.balancing.is_leaving(**id));
     let (brokers, racks) =
         (remaining().count(), RackSpread::of(remaining().map(|(_, known)| known.rack.as_deref())).racks);
-    let refuse = |why: &str| format!("broker {broker} cannot be decommissioned: {why}");
+    let refuse = |why: &str| failure!("broker {broker} cannot be decommissioned: {why}");
     if brokers == 0 {
         return Err(refuse("it is the last broker"));
     }
@@ -140,7 +141,7 @@ pub(super) fn check_decommission(image: &ClusterImage, broker: BrokerId) -> Resu
             None
         }
     };
-    check_partitions(image, problem).map_err(|why| refuse(&why))
+    check_partitions(image, problem).map_err(|why| refuse(why.message()))
 }
 
 fn unknown<T>(image: &ClusterImage, broker: BrokerId) -> Result<T, CommandError> {
@@ -165,7 +166,7 @@ pub(super) fn maintenance(
             refuse(format!("broker {broker} is being decommissioned: cancel that first"))
         }
         (None | Some(Mode::Unstable), true) => {
-            check_maintenance(image, broker, context).or_else(refuse)?;
+            check_maintenance(image, broker, context).or_else(|why| refuse(why.into_message()))?;
             change(Some(Mode::Maintenance), "entered maintenance at an operator's request")
         }
     }
@@ -199,7 +200,7 @@ pub(super) fn decommission(
     if image.last_epoch_of(broker).is_none() && !(may_be_unknown && broker.0 >= 0) {
         return unknown(image, broker);
     }
-    check_decommission(image, broker).or_else(refuse)?;
+    check_decommission(image, broker).or_else(|why| refuse(why.into_message()))?;
     Ok(Changes::of(BalancingChange::Mode(broker, Some(Mode::Decommissioning)), text))
 }
 

@@ -124,7 +124,7 @@ pub(super) fn replicas_of_more(
         None => {
             let named = (&*topic.name, LeaderRacks::of_topic(image, topic));
             place_preferring(&candidates(image), named, &topic.partitions, count, factor)
-                .or_else(|why| refuse(ErrorCode::InvalidReplicationFactor, why))
+                .or_else(|why| refuse(ErrorCode::InvalidReplicationFactor, why.into_message()))
         }
     }
 }

@@ -144,5 +144,5 @@ pub(super) fn check_policies(resource: &ResourceRef, before: &Settings, after: &
         let message = format!("{key} cannot be set for one broker. Set it as the default of all brokers.");
         return Err(CommandError::new(ErrorCode::InvalidRequest, message));
     }
-    policy::check_all(after).map_err(|message| CommandError::new(ErrorCode::InvalidConfig, message))
+    policy::check_all(after).map_err(|why| CommandError::new(ErrorCode::InvalidConfig, why.into_message()))
 }

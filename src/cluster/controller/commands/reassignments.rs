@@ -120,7 +120,7 @@ fn change(
     settings
         .racks
         .check_move(image, partition, &target)
-        .map_err(|why| CommandError::new(ErrorCode::InvalidReplicaAssignment, why))?;
+        .map_err(|why| CommandError::new(ErrorCode::InvalidReplicaAssignment, why.into_message()))?;
     Ok(reassigned(partition, &target))
 }
 

@@ -5,6 +5,7 @@ use super::Source;
 use coreline_cluster::controller::mirrors::Extras;
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::source_versions::MissingApi;
+use coreline_formats::{Error, failure};
 
 /// The first version of Metadata that tells a client its permissions.
 pub(super) const PERMISSIONS_FROM: i16 = 8;
@@ -36,8 +37,8 @@ const OLD_VERSIONS: [(ApiKey, i16, &str); 5] = [
 ];
 
 /// Says that no mirror is possible without an API.
-pub(super) fn too_old(missing: &MissingApi) -> String {
-    format!("{missing}; a source needs at least the protocol of Kafka 1.0")
+pub(super) fn too_old(missing: &Error) -> Error {
+    failure!("{missing}; a source needs at least the protocol of Kafka 1.0")
 }
 
 impl Source {

@@ -4,6 +4,7 @@ use super::assignment::patiently;
 use super::{Layout, Stores};
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_formats::log::journal::salvage::LogEnd;
+use coreline_formats::{Error, failure};
 use coreline_io::{Runtime, TaskGroup};
 use coreline_store::{LateDeletions, LoadHold, LogStore, Patience, StoreError};
 use std::rc::Rc;
@@ -31,17 +32,17 @@ impl Stores {
         }
     }
 
-    async fn unless_hung<T>(&self, disk: u16, work: impl Future<Output = Result<T, StoreError>>) -> Result<T, String> {
+    async fn unless_hung<T>(&self, disk: u16, work: impl Future<Output = Result<T, StoreError>>) -> Result<T, Error> {
         let alarm = self.several().map(|shard| &shard.slot(disk).alarm);
-        patiently(alarm, Patience::UntilHung, work).await.ok_or(HANGS)?.map_err(|error| error.to_string())
+        patiently(alarm, Patience::UntilHung, work).await.ok_or(HANGS)?.map_err(|error| failure!("{error}"))
     }
 
     /// Returns this shard's part of the leftovers of a partition. `topic` is the name in the topic's directories.
-    pub async fn find_leftovers(&self, id: PartitionId, topic: &Arc<str>) -> Result<Leftovers, String> {
+    pub async fn find_leftovers(&self, id: PartitionId, topic: &Arc<str>) -> Result<Leftovers, Error> {
         let mut found = Leftovers::default();
         for (disk, store) in self.by_disk() {
             if self.several().is_some_and(|shard| shard.disks.is_busy(&(Arc::clone(topic), id.index.0), disk)) {
-                return Err("its directory is still in use".to_owned());
+                return Err("its directory is still in use".into());
             }
             let (epochs, end) = self.unless_hung(disk, store.leftovers(id, topic)).await?;
             found.end = found.end.max(end);
@@ -74,7 +75,7 @@ impl Stores {
         disk: u16,
         hold: Arc<LoadHold>,
         topic: Option<Arc<str>>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let Some((_, store)) = self.by_disk().into_iter().find(|(own, _)| *own == disk) else { return Ok(()) };
         // No other replica may be placed or moved under this name meanwhile.
         let name = self.several().zip(topic.clone());

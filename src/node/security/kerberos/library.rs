@@ -2,10 +2,11 @@
 //! `src/cli/kerberos_environment.rs` checks that this is what the settings say.
 
 use super::Acceptor;
+use coreline_formats::Error;
 use coreline_security::gssapi::{GssContext, GssError};
 use libgssapi::context::{ClientCtx, CtxFlags, SecurityContext, ServerCtx};
 use libgssapi::credential::{Cred, CredUsage};
-use libgssapi::error::Error;
+use libgssapi::error::Error as LibraryError;
 use libgssapi::name::Name;
 use libgssapi::oid::{GSS_MECH_KRB5, GSS_NT_HOSTBASED_SERVICE, GSS_NT_USER_NAME, OidSet};
 use libgssapi::util::Buf;
@@ -16,7 +17,7 @@ use std::fmt;
 const TRANSIENT: [i32; 2] = [-1_765_328_351, -1_765_328_350];
 
 /// Describes an error. The library keeps the details for the thread on which it has occurred.
-fn described(error: Error) -> GssError {
+fn described(error: LibraryError) -> GssError {
     GssError { why: error.to_string(), is_transient: TRANSIENT.contains(&error.minor.cast_signed()) }
 }
 
@@ -29,7 +30,7 @@ pub(super) fn default_realm() -> String {
 }
 
 /// Returns the key or the tickets of a principal.
-fn credentials(principal: Option<&str>, usage: CredUsage) -> Result<Cred, Error> {
+fn credentials(principal: Option<&str>, usage: CredUsage) -> Result<Cred, LibraryError> {
     let name = principal.map(|principal| Name::new(principal.as_bytes(), Some(GSS_NT_USER_NAME))).transpose()?;
     Cred::acquire(name.as_ref(), None, usage, Some(&OidSet::singleton(GSS_MECH_KRB5)?))
 }
@@ -52,13 +53,13 @@ impl Acceptor for Key {
 }
 
 /// Finds the key with which tickets for a principal are read.
-pub(super) fn accept(principal: &str) -> Result<Box<dyn Acceptor>, String> {
+pub(super) fn accept(principal: &str) -> Result<Box<dyn Acceptor>, Error> {
     let key = credentials(Some(principal), CredUsage::Accept).map_err(|error| error.to_string())?;
     Ok(Box::new(Key(key)))
 }
 
 /// Begins to log in at a service, such as `kafka@one.example.org`.
-pub(super) fn initiate(principal: Option<&str>, service: &str) -> Result<Box<dyn GssContext>, String> {
+pub(super) fn initiate(principal: Option<&str>, service: &str) -> Result<Box<dyn GssContext>, Error> {
     let target = Name::new(service.as_bytes(), Some(GSS_NT_HOSTBASED_SERVICE)).map_err(|error| error.to_string())?;
     let own = credentials(principal, CredUsage::Initiate).map_err(|error| error.to_string())?;
     let flags = CtxFlags::GSS_C_MUTUAL_FLAG | CtxFlags::GSS_C_INTEG_FLAG;
@@ -70,7 +71,7 @@ pub(super) fn initiate(principal: Option<&str>, service: &str) -> Result<Box<dyn
 struct Side<C> {
     context: C,
     /// Lets the context take a token.
-    take: fn(&mut C, &[u8]) -> Result<Option<Buf>, Error>,
+    take: fn(&mut C, &[u8]) -> Result<Option<Buf>, LibraryError>,
 }
 
 impl<C> fmt::Debug for Side<C> {

@@ -7,6 +7,7 @@
 //! may have a CA that is no longer to be trusted, so handshakes are refused until the new one is there.
 
 use crate::security::secret_files::warn_if_open;
+use coreline_formats::{Error, failure};
 use coreline_io::Monotonic;
 use coreline_security::settings::{AllowedPaths, Store, StoreSource, TlsSettings};
 use coreline_security::tls_config::{CertificateError, SYSTEM_AUTHORITIES, StoreFiles};
@@ -48,7 +49,7 @@ struct Current<C> {
     /// The trust store of `config`.
     trust_store: Option<Store>,
     /// Why `config` may not be used.
-    distrust: Option<String>,
+    distrust: Option<Error>,
     /// The files that were read last, also if they were useless: each change gets one warning.
     versions: Versions,
     /// The changes of the dynamic settings that were seen by then.
@@ -73,15 +74,15 @@ impl<C: Send + Sync + 'static> CertificateFiles<C> {
     ///
     /// # Errors
     /// Names the setting and the file, and says what to do.
-    pub(super) async fn load(settings: &TlsSettings, make: Make<C>, helpers: &Blocking) -> Result<Self, String> {
+    pub(super) async fn load(settings: &TlsSettings, make: Make<C>, helpers: &Blocking) -> Result<Self, Error> {
         let settings = settings.clone();
-        let read = move || -> Result<Self, String> {
+        let read = move || -> Result<Self, Error> {
             let (changes, newest) = settings.current();
             let versions = versions(&newest);
             let loaded = |from: &TlsSettings| {
                 let config = configure(from, make)?;
                 let trust_store = from.trust_store.clone();
-                Ok::<_, String>(Current { config, trust_store, distrust: None, versions, changes })
+                Ok::<_, Error>(Current { config, trust_store, distrust: None, versions, changes })
             };
             let current = match loaded(&newest) {
                 Err(why) if newest != settings => {
@@ -102,7 +103,7 @@ impl<C: Send + Sync + 'static> CertificateFiles<C> {
     ///
     /// # Errors
     /// The trust store of the settings cannot be loaded.
-    pub(super) async fn current(&self, now: Monotonic, helpers: &Blocking) -> Result<Arc<C>, String> {
+    pub(super) async fn current(&self, now: Monotonic, helpers: &Blocking) -> Result<Arc<C>, Error> {
         let looked_at = self.0.looked_at.load(Ordering::Relaxed);
         let is_due = now.since(Monotonic { nanos: looked_at }) >= LOOK_AGAIN;
         // Other handshakes do not wait for the one that looks.
@@ -120,9 +121,9 @@ impl<C: Send + Sync + 'static> CertificateFiles<C> {
 
 impl<C> Current<C> {
     /// Decides whether the configuration stays in use, although the `wanted` one cannot be loaded.
-    fn fails_to_become(&mut self, wanted: &TlsSettings, why: &str) {
+    fn fails_to_become(&mut self, wanted: &TlsSettings, why: &Error) {
         self.distrust = (wanted.trust_store != self.trust_store)
-            .then(|| format!("connections are refused until the stores of the dynamic settings can be loaded: {why}"));
+            .then(|| failure!("connections are refused until the stores of the dynamic settings can be loaded: {why}"));
         match &self.distrust {
             Some(distrust) => tracing::warn!("{distrust}"),
             None => tracing::warn!("failed to reload the certificates; the previous ones remain in use: {why}"),
@@ -161,17 +162,17 @@ impl<C> Shared<C> {
     }
 }
 
-fn configure<C>(settings: &TlsSettings, make: Make<C>) -> Result<Arc<C>, String> {
-    make(settings, &read_files(settings)?).map_err(|error| error.to_string())
+fn configure<C>(settings: &TlsSettings, make: Make<C>) -> Result<Arc<C>, Error> {
+    make(settings, &read_files(settings)?).map_err(|error| failure!("{error}"))
 }
 
 /// Checks the files that a client names before they are read: a pipe would block the thread, and a device fill the memory.
-pub(super) fn check_regular_files(settings: &TlsSettings) -> Result<(), String> {
+pub(super) fn check_regular_files(settings: &TlsSettings) -> Result<(), Error> {
     let is_odd =
         |path: &PathBuf| fs::metadata(path).is_ok_and(|found| !found.is_file() || found.len() > STORE_BYTES_MAX);
     match paths(settings).into_iter().flatten().find(is_odd) {
         Some(path) => {
-            Err(format!("{}: expected a regular file of at most {} MiB", path.display(), STORE_BYTES_MAX >> 20))
+            Err(failure!("{}: expected a regular file of at most {} MiB", path.display(), STORE_BYTES_MAX >> 20))
         }
         None => Ok(()),
     }
@@ -218,7 +219,7 @@ fn read_allowed(path: &Path, allowed: &AllowedPaths) -> Option<Vec<u8>> {
 }
 
 /// Reads the files of both stores.
-pub(in crate::security) fn read_files(settings: &TlsSettings) -> Result<StoreFiles, String> {
+pub(in crate::security) fn read_files(settings: &TlsSettings) -> Result<StoreFiles, Error> {
     let keys = settings.key_store.as_ref().and_then(file_of);
     if let Some(warning) = keys.and_then(|path| warn_if_open(path, "a private key")) {
         tracing::warn!("{warning}");
@@ -227,7 +228,7 @@ pub(in crate::security) fn read_files(settings: &TlsSettings) -> Result<StoreFil
 }
 
 /// As [`read_files`], without a warning about their permissions.
-pub(super) fn read_quietly(settings: &TlsSettings) -> Result<StoreFiles, String> {
+pub(super) fn read_quietly(settings: &TlsSettings) -> Result<StoreFiles, Error> {
     let [keys, authorities] = paths(settings);
     let read = |key: &str, path: Option<PathBuf>, is_limited: bool| {
         if let (Some(path), Some(allowed)) = (&path, settings.allowed_paths.as_ref().filter(|_| is_limited)) {
@@ -275,7 +276,7 @@ mod tests {
         assert_eq!(trusted(0), Ok(b"old".to_vec()));
         let trust_store = with(&new).trust_store;
         settings.dynamic.set(Some(coreline_security::settings::Stores { key_store: None, trust_store }));
-        assert!(trusted(1).is_err_and(|why| why.contains("new.pem cannot be read")));
+        assert!(trusted(1).is_err_and(|why| why.message().contains("new.pem cannot be read")));
         fs::write(&new, "new").expect("written");
         assert_eq!(trusted(20), Ok(b"new".to_vec()));
         fs::remove_file(&new).expect("removed");

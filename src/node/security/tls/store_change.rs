@@ -5,23 +5,24 @@ use super::certificate_files::{Versions, check_regular_files, read_files, versio
 use coreline_config::BrokerConfig;
 use coreline_config::dynamic_stores::StoreUse;
 use coreline_config::keys::SSL_ALLOW_DN_CHANGES;
+use coreline_formats::{Error, failure};
 use coreline_security::distinguished_name::subject;
 use coreline_security::settings::{Stores, TlsSettings};
 use coreline_security::tls_config::{client_config, server_config};
 use coreline_security::tls_errors::in_words;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConnection, Connection, Error, ServerConnection};
+use rustls::{ClientConnection, Connection, ServerConnection};
 use std::collections::BTreeMap;
 
 /// Checks the stores of a listener with these dynamic settings of the broker. It reads files: call it on a helper thread.
 ///
 /// # Errors
 /// What is wrong, and what to do.
-pub fn check_stores(config: &BrokerConfig, listener: &str, own: &BTreeMap<String, String>) -> Result<(), String> {
+pub fn check_stores(config: &BrokerConfig, listener: &str, own: &BTreeMap<String, String>) -> Result<(), Error> {
     let uses = uses_of(config, listener);
     let stores = config.dynamic_stores(listener, own)?;
     if uses.is_empty() && stores.is_some() {
-        return Err("this broker has no listener with TLS that has this name, which must be in lower case".to_owned());
+        return Err("this broker has no listener with TLS that has this name, which must be in lower case".into());
     }
     load(&uses, stores.as_ref())?;
     let side = |is_client: bool| {
@@ -44,7 +45,7 @@ fn uses_of<'a>(config: &'a BrokerConfig, listener: &str) -> Vec<StoreUse<'a>> {
 }
 
 /// Loads stores for each of their uses.
-fn load(uses: &[StoreUse<'_>], stores: Option<&Stores>) -> Result<(), String> {
+fn load(uses: &[StoreUse<'_>], stores: Option<&Stores>) -> Result<(), Error> {
     for StoreUse { settings, is_client, .. } in uses {
         let new = settings.with_stores(stores.cloned());
         check_regular_files(&new)?;
@@ -77,7 +78,7 @@ impl StoreState {
         let stores = match config.dynamic_stores(listener, own) {
             Ok(stores) => stores,
             // The settings of a listener that no longer exists have no effect.
-            Err(why) => return Self { failure: (!uses.is_empty()).then_some(why), ..Self::default() },
+            Err(why) => return Self { failure: (!uses.is_empty()).then(|| why.into_message()), ..Self::default() },
         };
         let files = uses.iter().map(|one| versions(&one.settings.with_stores(stores.clone()))).collect();
         let loaded = (stores, files);
@@ -85,7 +86,7 @@ impl StoreState {
         if loaded == self.loaded && self.failure.is_none() {
             return self;
         }
-        Self { failure: load(&uses, loaded.0.as_ref()).err(), loaded }
+        Self { failure: load(&uses, loaded.0.as_ref()).err().map(Error::into_message), loaded }
     }
 }
 
@@ -96,19 +97,19 @@ fn check_peers(
     [old_server, new_server]: &[TlsSettings; 2],
     host: &str,
     may_rename: bool,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     // For example, the old certificate has expired. Its replacement must not be refused for that.
     let Ok(old_name) = handshake(old_client, old_server, host) else { return Ok(()) };
     for (client, server) in [(old_client, new_server), (new_client, new_server), (new_client, old_server)] {
         handshake(client, server, host).map_err(|why| {
-            format!(
+            failure!(
                 "this node and the others would no longer trust each other: {why}. To change the CA, first add the new one \
                  to the trust stores of all nodes, then change the key stores, and remove the old CA last"
             )
         })?;
     }
     match (old_name, handshake(new_client, old_server, host)?) {
-        (Some(old), new) if new.as_ref() != Some(&old) && !may_rename => Err(format!(
+        (Some(old), new) if new.as_ref() != Some(&old) && !may_rename => Err(failure!(
             "the distinguished name would change from {old:?} to {:?}, and this node could lose its permissions. Keep the \
              name, or set {SSL_ALLOW_DN_CHANGES}=true in its configuration file",
             new.unwrap_or_default()
@@ -118,11 +119,11 @@ fn check_peers(
 }
 
 /// Completes a handshake in memory. Returns the subject of the client's certificate, if the server has got one.
-fn handshake(client: &TlsSettings, server: &TlsSettings, host: &str) -> Result<Option<String>, String> {
+fn handshake(client: &TlsSettings, server: &TlsSettings, host: &str) -> Result<Option<String>, Error> {
     let client = client_config(client, &read_files(client)?).map_err(|error| error.to_string())?;
     let server = server_config(server, &read_files(server)?).map_err(|error| error.to_string())?;
     let host = ServerName::try_from(host.to_owned()).map_err(|error| error.to_string())?;
-    let complete = || -> Result<Connection, Error> {
+    let complete = || -> Result<Connection, rustls::Error> {
         let mut client = Connection::from(ClientConnection::new(client, host)?);
         let mut server = Connection::from(ServerConnection::new(server)?);
         // TLS 1.2 takes 2 round trips, and so does TLS 1.3 if the server asks for another key share.
@@ -136,9 +137,9 @@ fn handshake(client: &TlsSettings, server: &TlsSettings, host: &str) -> Result<O
     Ok(server.peer_certificates().and_then(|chain| subject(chain.first()?)))
 }
 
-fn deliver(from: &mut Connection, to: &mut Connection) -> Result<(), Error> {
+fn deliver(from: &mut Connection, to: &mut Connection) -> Result<(), rustls::Error> {
     let mut bytes = Vec::new();
-    let failed = |error: std::io::Error| Error::General(error.to_string());
+    let failed = |error: std::io::Error| rustls::Error::General(error.to_string());
     while from.wants_write() {
         from.write_tls(&mut bytes).map_err(failed)?;
     }
@@ -179,11 +180,13 @@ mod tests {
         let steps = steps.map(|(by, trusted)| stores(by, "node", "h", trusted));
         steps.windows(2).for_each(|pair| assert_eq!(check(&pair[0], &pair[1], false), Ok(())));
         for (before, after) in [(0, 2), (0, 3), (1, 3)] {
-            assert!(check(&steps[before], &steps[after], false).is_err_and(|why| why.contains("no longer trust")));
+            assert!(
+                check(&steps[before], &steps[after], false).is_err_and(|why| why.message().contains("no longer trust"))
+            );
         }
         assert!(check(&steps[0], &stores(&old, "node", "other", &[&old]), false).is_err(), "another host");
         let renamed = stores(&old, "other", "h", &[&old]);
-        assert!(check(&steps[0], &renamed, false).is_err_and(|why| why.contains(SSL_ALLOW_DN_CHANGES.name)));
+        assert!(check(&steps[0], &renamed, false).is_err_and(|why| why.message().contains(SSL_ALLOW_DN_CHANGES.name)));
         assert_eq!(check(&steps[0], &renamed, true), Ok(()));
         assert_eq!(check(&stores(&new, "node", "h", &[&old]), &steps[0], false), Ok(()), "a repair");
     }

@@ -345,7 +345,7 @@ fn a_client_that_comes_back_keeps_its_name_until_its_certificate_ends() {
             assert!(connected.is_ok());
             assert_eq!(principal.map(|who| who.to_string()).as_deref(), Some("User:CN=alice"));
             let later = server.principal(&stream, seconds(SystemTime::now() + 2 * HOUR));
-            assert!(later.is_err_and(|why| why.contains("has expired")));
+            assert!(later.is_err_and(|why| why.message().contains("has expired")));
             assert_eq!(stream.into_parts().1.is_resumed(), has_ticket);
         }
     });
@@ -439,7 +439,11 @@ fn new_certificates_are_taken_without_a_restart() {
     });
     fs::remove_file(&file).expect("removed");
     let missing = world.block_on(TlsServer::load(&server, &Blocking::inline())).expect_err("no file");
-    assert!(missing.starts_with("ssl.keystore.location: ") && missing.contains("node.pem cannot be read"), "{missing}");
+    assert!(
+        missing.message().starts_with("ssl.keystore.location: ")
+            && missing.message().contains("node.pem cannot be read"),
+        "{missing}"
+    );
 }
 
 /// A ticket of an earlier connection would spare the client another look at its certificate.

@@ -3,6 +3,7 @@
 
 use super::super::readable::float;
 use crate::json_text::string_len;
+use coreline_formats::{Error, failure};
 use serde_json::Value;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -25,17 +26,17 @@ pub(in crate::formats) enum Json {
 
 impl Json {
     /// Parses a text. The error has line and column.
-    pub(in crate::formats) fn parse(text: &str) -> Result<Self, String> {
+    pub(in crate::formats) fn parse(text: &str) -> Result<Self, Error> {
         let mut parser = Parser { rest: text };
         let parsed = parser.value(0).and_then(|value| {
             // Not even a comment may follow.
             parser.rest = parser.rest.trim_start_matches(|c| c <= ' ');
-            if parser.rest.is_empty() { Ok(value) } else { Err("expected the end of the text".to_owned()) }
+            if parser.rest.is_empty() { Ok(value) } else { Err("expected the end of the text".into()) }
         });
         parsed.map_err(|why| {
             let before = &text[..text.len() - parser.rest.len()];
             let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
-            format!("{why} at line {} column {column}", before.split('\n').count())
+            failure!("{why} at line {} column {column}", before.split('\n').count())
         })
     }
 
@@ -155,7 +156,7 @@ struct Parser<'a> {
 
 impl Parser<'_> {
     /// Skips whitespace and comments, and returns the next character.
-    fn skip_blanks(&mut self) -> Result<Option<char>, String> {
+    fn skip_blanks(&mut self) -> Result<Option<char>, Error> {
         loop {
             self.rest = self.rest.trim_start_matches([' ', '\t', '\n', '\r']);
             if let Some(comment) = self.rest.strip_prefix("//") {
@@ -168,23 +169,23 @@ impl Parser<'_> {
         }
     }
 
-    fn eat(&mut self, symbol: char) -> Result<bool, String> {
+    fn eat(&mut self, symbol: char) -> Result<bool, Error> {
         let is_next = self.skip_blanks()? == Some(symbol);
         self.rest = &self.rest[usize::from(is_next)..];
         Ok(is_next)
     }
 
     /// Reads the separator before a member, or the end of the object or array. Returns true if a member follows.
-    fn has_member(&mut self, is_first: bool, end: char) -> Result<bool, String> {
+    fn has_member(&mut self, is_first: bool, end: char) -> Result<bool, Error> {
         if self.eat(end)? {
             return Ok(false);
         }
-        if is_first || self.eat(',')? { Ok(true) } else { Err(format!("expected `,` or `{end}`")) }
+        if is_first || self.eat(',')? { Ok(true) } else { Err(failure!("expected `,` or `{end}`")) }
     }
 
-    fn value(&mut self, depth: usize) -> Result<Json, String> {
+    fn value(&mut self, depth: usize) -> Result<Json, Error> {
         if matches!(self.skip_blanks()?, Some('[' | '{')) && depth == NESTING_MAX {
-            return Err(format!("objects and arrays are nested more than {NESTING_MAX} levels deep"));
+            return Err(failure!("objects and arrays are nested more than {NESTING_MAX} levels deep"));
         }
         if self.eat('[')? {
             let mut items = Vec::new();
@@ -203,12 +204,12 @@ impl Parser<'_> {
         self.word()
     }
 
-    fn object(&mut self, depth: usize) -> Result<Json, String> {
+    fn object(&mut self, depth: usize) -> Result<Json, Error> {
         let (mut entries, mut places) = (Vec::<(String, Json)>::new(), HashMap::new());
         while self.has_member(entries.is_empty(), '}')? {
             let key = self.string()?;
             if !self.eat(':')? {
-                return Err("expected `:`".to_owned());
+                return Err("expected `:`".into());
             }
             let value = self.value(depth + 1)?;
             match places.entry(key.clone()) {
@@ -224,9 +225,9 @@ impl Parser<'_> {
         Ok(Json::Object(entries))
     }
 
-    fn string(&mut self) -> Result<String, String> {
+    fn string(&mut self) -> Result<String, Error> {
         if self.skip_blanks()? != Some('"') {
-            return Err("expected a string".to_owned());
+            return Err("expected a string".into());
         }
         let (string, rest) = self.rest.split_at(string_len(self.rest.as_bytes()));
         let string = serde_json::from_str(string)
@@ -236,7 +237,7 @@ impl Parser<'_> {
     }
 
     /// Reads a number, a boolean or null.
-    fn word(&mut self) -> Result<Json, String> {
+    fn word(&mut self) -> Result<Json, Error> {
         let rest = self.rest.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "+-.".contains(c));
         let word = &self.rest[..self.rest.len() - rest.len()];
         let digits = word.strip_prefix('-').unwrap_or(word);
@@ -249,7 +250,7 @@ impl Parser<'_> {
             Err(cause) if cause.to_string().starts_with("number out of range") && word.parse::<f64>().is_ok() => {
                 Json::BigNumber(word.to_owned())
             }
-            _ => return Err("expected a value".to_owned()),
+            _ => return Err("expected a value".into()),
         };
         self.rest = rest;
         Ok(value)

@@ -6,13 +6,14 @@ use super::AvroSchema;
 use apache_avro::types::Value as AvroValue;
 use apache_avro::writer::datum::GenericDatumWriter;
 use apache_avro::{Decimal, Schema};
+use coreline_formats::{Error, failure};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 
 impl AvroSchema {
-    fn readable(&self, data: &[u8]) -> Result<Value, String> {
-        self.decode(data, Style::Readable, Budget::default()).map_err(|error| error.to_string())
+    fn readable(&self, data: &[u8]) -> Result<Value, Error> {
+        self.decode(data, Style::Readable, Budget::default()).map_err(|error| failure!("{error}"))
     }
 }
 
@@ -274,7 +275,7 @@ fn records_of_the_library_are_decoded() {
     assert_eq!(avro(text).readable(&data), Ok(expected));
     assert!(avro(text).readable(&data[1..]).is_err(), "without its first byte");
     let longer = avro(text).readable(&[&data[..], &[0]].concat());
-    assert_eq!(longer, Err("1 bytes are left after the value that the schema describes".to_owned()));
+    assert_eq!(longer, Err("1 bytes are left after the value that the schema describes".into()));
 }
 
 #[test]

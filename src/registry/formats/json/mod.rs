@@ -32,6 +32,7 @@ mod tests;
 
 use super::records::{Budget, RecordError};
 use super::{Incompatibility, InvalidSchema, Referenced};
+use coreline_formats::{Error, failure};
 use jsonschema::{Draft, ValidationError, Validator, draft201909, draft202012};
 use model::Model;
 use serde_json::{Value, json};
@@ -54,7 +55,7 @@ pub struct JsonSchema {
     /// What the largest subschema of a `not` takes.
     not_bytes: usize,
     /// Built when the first record is encoded: most schemas are only stored and compared.
-    validator: OnceLock<Result<Validator, String>>,
+    validator: OnceLock<Result<Validator, Error>>,
 }
 
 impl JsonSchema {
@@ -109,7 +110,7 @@ impl JsonSchema {
         let validator = self.validator.get_or_init(|| {
             if self.pattern_bytes > PATTERN_BYTES_MAX {
                 let [needed, most] = [self.pattern_bytes, PATTERN_BYTES_MAX].map(|bytes| bytes >> 20);
-                return Err(format!("its patterns may take {needed} MiB, and the limit is {most}; use maxLength instead of long repetitions"));
+                return Err(failure!("its patterns may take {needed} MiB, and the limit is {most}; use maxLength instead of long repetitions"));
             }
             let schema = to_value(&self.canonical).map_err(|why| why.0)?;
             validate::compile(&schema, draft_of(&schema), &self.references, &self.model)

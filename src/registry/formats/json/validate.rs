@@ -7,6 +7,7 @@ use super::MESSAGE_LEN_MAX;
 use super::model::{Members, Model, Node};
 use super::read::References;
 use crate::tree_size;
+use coreline_formats::{Error, failure};
 use jsonschema::{Draft, ValidationError, Validator};
 use serde_json::Value;
 
@@ -24,10 +25,10 @@ pub(super) fn compile(
     draft: Draft,
     references: &[Referenced],
     model: &Model,
-) -> Result<Validator, String> {
+) -> Result<Validator, Error> {
     let mut chains = vec![None; model.nodes.len()];
     if (0..model.nodes.len()).any(|node| chain_length(model, node, &mut chains, 0).is_none()) {
-        return Err(format!(
+        return Err(failure!(
             "`$ref`, `allOf` and similar keywords form a cycle, or a chain of more than {APPLIED_MAX}"
         ));
     }
@@ -36,10 +37,14 @@ pub(super) fn compile(
     let anchors = texts.flat_map(|text| text.matches("\"$dynamicAnchor\"").chain(text.matches("\"$recursiveAnchor\"")));
     // The walk cannot tell which of them a reference means.
     if anchors.count() > 1 {
-        return Err("more than one `$dynamicAnchor` or `$recursiveAnchor` is not supported".to_owned());
+        return Err("more than one `$dynamicAnchor` or `$recursiveAnchor` is not supported".into());
     }
     let references = References::parse(references, draft).map_err(|why| why.0)?;
-    jsonschema::options().with_draft(draft).with_retriever(references).build(schema).map_err(|cause| message(&cause))
+    jsonschema::options()
+        .with_draft(draft)
+        .with_retriever(references)
+        .build(schema)
+        .map_err(|cause| message(&cause).into())
 }
 
 /// Returns the most steps that the validation of a record can take, or an error if it exceeds a limit.

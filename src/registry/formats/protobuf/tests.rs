@@ -6,6 +6,7 @@ use super::known_files::known_file;
 use super::{ProtobufSchema, text_of_descriptor};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
+use coreline_formats::{Error, failure};
 use proptest::prelude::*;
 use prost_reflect::prost::Message as _;
 use prost_reflect::prost_types::field_descriptor_proto::Type;
@@ -17,8 +18,8 @@ use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, Value as Dec
 use serde_json::{Value, json};
 
 impl ProtobufSchema {
-    fn readable(&self, data: &[u8]) -> Result<Value, String> {
-        self.decode(data, Style::Readable, Budget::default()).map_err(|error| error.to_string())
+    fn readable(&self, data: &[u8]) -> Result<Value, Error> {
+        self.decode(data, Style::Readable, Budget::default()).map_err(|error| failure!("{error}"))
     }
 }
 

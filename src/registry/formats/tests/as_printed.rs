@@ -4,6 +4,7 @@ use super::parse;
 use crate::SchemaType::{Avro, Json, Protobuf};
 use crate::formats::Parsed;
 use crate::formats::records::zigzag;
+use coreline_formats::Error;
 use coreline_formats::protobuf_wire::put_varint;
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -20,7 +21,7 @@ fn decimal(precision: u32, scale: u32, size: Option<usize>) -> Value {
 }
 
 /// Returns what is printed for a value that a client of the REST proxy has sent.
-fn stored(of: &Value, value: &Value) -> Result<Value, String> {
+fn stored(of: &Value, value: &Value) -> Result<Value, Error> {
     let schema = with_field(of);
     Ok(schema.decode(&schema.encode(&json!({ "a": value }))?).expect("it was encoded")["a"].take())
 }
@@ -58,7 +59,7 @@ fn logical_types_are_read_in_words() {
     ] {
         match (stored(&of, &value), expected) {
             (Ok(found), Ok(expected)) => assert_eq!(found, expected, "{of} {value}"),
-            (Err(why), Err(expected)) => assert!(why.contains(expected), "{of} {value}: {why}"),
+            (Err(why), Err(expected)) => assert!(why.message().contains(expected), "{of} {value}: {why}"),
             (found, _) => panic!("{of} {value}: {found:?}"),
         }
     }
@@ -77,8 +78,8 @@ fn people_need_a_tag_only_if_several_branches_fit() {
     assert_eq!(encoded(json!(["null", "int", "bytes"]), json!("é")), Ok(vec![4, 4, 0xc3, 0xa9]));
     assert_eq!(encoded(json!(["null", "bytes"]), json!({ "hex": "ff" })), Ok(vec![2, 2, 0xff]));
     assert_eq!(encoded(json!(["int", "long"]), json!({ "long": 1 })), Ok(vec![2, 2]));
-    assert!(encoded(json!(["int", "long"]), json!(1)).is_err_and(|why| why.contains(r#"{"long": …}"#)));
-    assert!(encoded(json!(["null", "int"]), json!("1")).is_err_and(|why| why.contains("expected an int")));
+    assert!(encoded(json!(["int", "long"]), json!(1)).is_err_and(|why| why.message().contains(r#"{"long": …}"#)));
+    assert!(encoded(json!(["null", "int"]), json!("1")).is_err_and(|why| why.message().contains("expected an int")));
 }
 
 #[test]
@@ -117,7 +118,7 @@ proptest! {
         for form in [printed, schema.decode_as_json(&data).expect("valid")] {
             match schema.encode(&form) {
                 Ok(again) => prop_assert_eq!(&again, &data),
-                Err(why) => prop_assert!(why.contains("is ambiguous"), "{}", why),
+                Err(why) => prop_assert!(why.message().contains("is ambiguous"), "{}", why),
             }
         }
     }

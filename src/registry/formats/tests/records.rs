@@ -134,7 +134,7 @@ fn errors_name_the_field() {
             r#"field `buyer.name`: "Anna" is longer than 3 characters"#,
         ),
     ] {
-        assert_eq!(schema.encode(&value), Err(expected.to_owned()), "{value}");
+        assert_eq!(schema.encode(&value), Err(expected.into()), "{value}");
     }
 }
 
@@ -156,7 +156,7 @@ fn nesting_is_limited() {
         let data = schema.encode(&nested(leaf, levels)).expect("at the limit");
         assert!(schema.decode_as_json(&data).is_ok());
         let why = schema.encode(&nested(leaf, levels + 1)).expect_err("too deep");
-        assert!(why.ends_with("levels deep"), "{why}");
+        assert!(why.message().ends_with("levels deep"), "{why}");
     }
     // Each level is decoded on its own, because an Any has its message as bytes.
     let any = (0..200).fold(Vec::new(), |inner: Vec<u8>, _| {
@@ -167,14 +167,14 @@ fn nesting_is_limited() {
     let mut data = vec![0, 0x62];
     coreline_formats::protobuf_wire::put_varint(any.len() as u64, &mut data);
     let why = parse(Protobuf, PROTOBUF, &[]).decode_as_json(&[data, any].concat()).expect_err("too deep");
-    assert!(why.ends_with("levels deep"), "{why}");
+    assert!(why.message().ends_with("levels deep"), "{why}");
 }
 
 #[test]
 fn a_few_bytes_cannot_take_all_memory() {
     let expected = "the record needs more than 64 MiB of memory";
     let nulls = parse(Avro, r#"{"type": "array", "items": "null"}"#, &[]);
-    assert!(nulls.decode(&[0xfe, 0xff, 0xff, 0xff, 0xff, 0x7f]).is_err_and(|why| why.ends_with(expected)));
+    assert!(nulls.decode(&[0xfe, 0xff, 0xff, 0xff, 0xff, 0x7f]).is_err_and(|why| why.message().ends_with(expected)));
     // Each default has twice as many values as that of the type before it.
     let doubled = (0..40).fold(r#"{"type": "record", "name": "T0", "fields": []}"#.to_owned(), |inner, n| {
         let fields = format!(
@@ -182,11 +182,11 @@ fn a_few_bytes_cannot_take_all_memory() {
         );
         format!(r#"{{"type": "record", "name": "T{}", "fields": [{fields}]}}"#, n + 1)
     });
-    assert!(parse(Avro, &doubled, &[]).encode(&json!({})).is_err_and(|why| why.ends_with(expected)));
+    assert!(parse(Avro, &doubled, &[]).encode(&json!({})).is_err_and(|why| why.message().ends_with(expected)));
     let fields: String = (2..1_000).map(|n| format!("string {}{n} = {n};", "f".repeat(200))).collect();
     let wide = parse(Protobuf, &format!(r#"syntax = "proto3"; message M {{ repeated M m = 1; {fields} }}"#), &[]);
     let data = [&[0][..], &[10, 0].repeat(100_000)].concat();
-    assert!(wide.decode_as_json(&data).is_err_and(|why| why.ends_with(expected)));
+    assert!(wide.decode_as_json(&data).is_err_and(|why| why.message().ends_with(expected)));
 }
 
 #[test]
@@ -198,21 +198,24 @@ fn chains_of_references_in_json_schema_come_to_an_end() {
         parse(Json, &json!({ "$ref": "#/definitions/d0", "definitions": definitions }).to_string(), &[])
     };
     assert_eq!(chain(100, "allOf", 1).encode(&json!(7)), Ok(b"7".to_vec()));
-    assert!(chain(2_000, "allOf", 1).encode(&json!(7)).is_err_and(|why| why.contains("chain")));
+    assert!(chain(2_000, "allOf", 1).encode(&json!(7)).is_err_and(|why| why.message().contains("chain")));
     let cycle = parse(Json, r##"{"allOf": [{"$ref": "#"}]}"##, &[]);
-    assert!(cycle.encode(&json!(7)).is_err_and(|why| why.contains("cycle")));
+    assert!(cycle.encode(&json!(7)).is_err_and(|why| why.message().contains("cycle")));
     for hidden in [
         r##"{"prefixItems": [], "items": [{"$ref": "#/items/0"}]}"##,
         r##"{"dependencies": {"a": {"$ref": "#"}}, "dependentSchemas": {"a": {}}}"##,
     ] {
-        assert!(parse(Json, hidden, &[]).encode(&json!(7)).is_err_and(|why| why.contains("cycle")), "{hidden}");
+        assert!(
+            parse(Json, hidden, &[]).encode(&json!(7)).is_err_and(|why| why.message().contains("cycle")),
+            "{hidden}"
+        );
     }
     // There are 2 to the power of 60 ways through these.
-    assert!(chain(60, "anyOf", 2).encode(&json!("a")).is_err_and(|why| why.contains("100000 steps")));
+    assert!(chain(60, "anyOf", 2).encode(&json!("a")).is_err_and(|why| why.message().contains("100000 steps")));
     let twice = parse(Json, r##"{"allOf": [{"items": {"$ref": "#"}}, {"items": {"$ref": "#"}}]}"##, &[]);
     let nested = |levels| (0..levels).fold(json!(7), |inner, _| json!([inner]));
     assert!(twice.encode(&nested(10)).is_ok());
-    assert!(twice.encode(&nested(60)).is_err_and(|why| why.contains("100000 steps")));
+    assert!(twice.encode(&nested(60)).is_err_and(|why| why.message().contains("100000 steps")));
 }
 
 fn doubles() -> impl Strategy<Value = Value> {

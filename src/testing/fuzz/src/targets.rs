@@ -22,6 +22,7 @@ use coreline_coordinators::groups::records_consumer::{
     ConsumerGroupTargetAssignmentMetadataValue,
 };
 use coreline_coordinators::groups::{Coordinator, Effects, Event, Now, Topic, Topics};
+use coreline_formats::Error;
 use coreline_formats::ids::{LeaderEpoch, Offset, TopicId};
 use coreline_formats::log::append_validation::Intake;
 use coreline_formats::log::batch;
@@ -412,7 +413,7 @@ impl VariableSource for AnyVariable {
         Some(name.to_owned())
     }
 
-    fn file(&self, path: &Path) -> Result<Option<Vec<u8>>, String> {
+    fn file(&self, path: &Path) -> Result<Option<Vec<u8>>, Error> {
         Ok(Some(format!("{}=1", path.display()).into_bytes()))
     }
 }

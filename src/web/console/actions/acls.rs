@@ -123,7 +123,9 @@ fn plan(input: &Input, adds: bool) -> Result<Plan, Refusal> {
         return Err(conflict(if adds { "this ACL already exists" } else { "this ACL does not exist" }));
     }
     if adds {
-        check_host(&acl.host).and_then(|()| acl_mistakes::check(&acl)).map_err(Refusal::wrong)?;
+        check_host(&acl.host)
+            .and_then(|()| acl_mistakes::check(&acl))
+            .map_err(|why| Refusal::wrong(why.into_message()))?;
     }
     let are_groups_on = input.image.security.acls.roles().are_enabled();
     if adds && permission == Permission::Deny && acl.principal.is_group() && !are_groups_on {

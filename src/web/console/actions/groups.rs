@@ -4,9 +4,9 @@ use super::{Action, Command, Control, Field, Input, Needs, Plan, conflict};
 use crate::answer::Refusal;
 use crate::console::Tab;
 use crate::console::page_elements::address;
-use coreline_client::Trouble;
 use coreline_client::groups::Groups;
 use coreline_client::in_words::counted;
+use coreline_client::refused_with_reason;
 use coreline_security::acl_binding::Operation;
 use maud::html;
 
@@ -39,7 +39,7 @@ async fn delete(input: Input) -> Result<Plan, Refusal> {
     let apply = input.work(move |work| {
         Groups::connect(&work.access.servers, &work.access.options)?
             .delete(&group)?
-            .map_err(|code| Trouble::with_reason(code, None))
+            .map_err(|code| refused_with_reason(code, None))
     });
     let loss = "Consumers that use this group id again will start where auto.offset.reset says, and skip or reprocess records.";
     Ok(Plan::leading_to(address(&["console", "groups"], &[]), effect, command, apply).destroying(loss, name))

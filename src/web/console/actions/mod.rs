@@ -39,10 +39,10 @@ use crate::answer::{Answer, Refusal};
 use crate::app::{App, Work};
 use crate::registry::may_on_subject;
 use crate::request::{Asked, Params};
-use coreline_client::Trouble;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_config::keys::HTTP_CONSOLE_ACTIONS;
 use coreline_connection::Client;
+use coreline_formats::Error;
 use coreline_registry::access::TOPIC as SCHEMAS;
 use coreline_registry::wire::topic_of;
 use coreline_security::Resource;
@@ -175,7 +175,7 @@ impl Input {
     /// Returns work that waits for brokers, with the user's permissions. It does not start before it is awaited.
     pub(super) fn work<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Work) -> Result<T, Trouble> + Send + 'static,
+        work: impl FnOnce(&Work) -> Result<T, Error> + Send + 'static,
     ) -> LocalBoxFuture<'static, Result<T, Refusal>> {
         let (app, asker) = (Arc::clone(&self.app), self.user.asker());
         Box::pin(async move { app.on_thread(asker, work).await })
@@ -184,7 +184,7 @@ impl Input {
     /// Does the same with a connection to this node.
     pub(super) fn call<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut Client) -> Result<T, Trouble> + Send + 'static,
+        work: impl FnOnce(&mut Client) -> Result<T, Error> + Send + 'static,
     ) -> LocalBoxFuture<'static, Result<T, Refusal>> {
         self.work(|given| work(&mut Client::connect(&given.access.servers, &given.access.options)?))
     }

@@ -11,8 +11,9 @@ use crate::registry::has_write_rules;
 use bytes::Bytes;
 use coreline_client::leaders::Leaders;
 use coreline_client::record_json::text_or_hex;
-use coreline_client::{Trouble, now_ms};
+use coreline_client::{now_ms, refused_with_reason};
 use coreline_connection::{Compression, NewRecord, ProduceOptions, partition_of_key};
+use coreline_formats::failure;
 use coreline_registry::SchemaId;
 use coreline_registry::rest::RestMethod;
 use coreline_security::Resource;
@@ -126,8 +127,8 @@ async fn plan(input: &Input) -> Result<Plan, Refusal> {
         let options = ProduceOptions { compression: Compression::None, acks: -1, sequence: None };
         let sent = leaders.client(leader)?.produce(&name, partition, &[record], options);
         let offset =
-            sent.map_err(|why| format!("{why}. The record may have been stored: check before you send it again"))?;
-        let offset = offset.map_err(|refusal| Trouble::with_reason(refusal.code, Some(refusal.reason())))?;
+            sent.map_err(|why| failure!("{why}. The record may have been stored: check before you send it again"))?;
+        let offset = offset.map_err(|refusal| refused_with_reason(refusal.code, Some(refusal.reason())))?;
         let record =
             address(&["console", "topics", &name, "records", &partition.to_string(), &offset.to_string()], &[]);
         Ok(if may_read { record } else { page_of(&name) })

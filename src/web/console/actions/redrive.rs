@@ -5,10 +5,10 @@ use crate::answer::Refusal;
 use crate::app::Work;
 use crate::console::Tab;
 use crate::console::page_elements::{Mood, address, moment, notice, table};
-use coreline_client::Trouble;
 use coreline_client::groups::dead_letters::{DeadLetter, Source};
 use coreline_client::groups::redrive::{Limits, Redrive, Selection, Status, parse_offsets};
 use coreline_client::in_words::{counted, parse_date_time};
+use coreline_formats::Error;
 use coreline_formats::protocol::share::redrive::Position;
 use coreline_security::acl_binding::Operation;
 use maud::{Html, html};
@@ -92,7 +92,7 @@ fn last_letters(scope: &str) -> Result<BTreeMap<i32, Position>, Refusal> {
     all.ok_or_else(|| Refusal::wrong(format!("{SCOPE}: expected the value of a preview. Preview the action again")))
 }
 
-fn within_limits<T>(work: &Work, run: impl FnOnce(Limits<'_>) -> Result<T, Trouble>) -> Result<T, Trouble> {
+fn within_limits<T>(work: &Work, run: impl FnOnce(Limits<'_>) -> Result<T, Error>) -> Result<T, Error> {
     run(Limits { patience: PATIENCE, letters_max: LETTERS_MAX, may_go_on: &|| work.may_go_on() })
 }
 

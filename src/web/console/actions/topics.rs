@@ -306,7 +306,7 @@ async fn delete(input: Input) -> Result<Plan, Refusal> {
     let default_ms = config.trash_ms(dynamic_values(&input.image, BrokerId(config.node_id)));
     let loss = if trash_ms(&topic.configs).unwrap_or(default_ms.max(stored_trash_ms(&input.image))) > 0 {
         let names = [name.clone()];
-        if let Some(why) = input.work(move |work| Ok(lack_of_room(&work.access, &names)?)).await? {
+        if let Some(why) = input.work(move |work| lack_of_room(&work.access, &names)).await? {
             let command = Command::new("coreline topic delete").argument(&name).switch("accept-loss");
             return Err(conflict(format!("{why}. If that is intended, run: {command}")));
         }

@@ -8,11 +8,12 @@ use crate::console::{Page, Tab};
 use crate::history::History;
 use crate::login::User;
 use crate::request::{Asked, Params};
+use coreline_client::Silent;
 use coreline_client::groups::share::SHARE;
 use coreline_client::groups::{Groups, Listed};
 use coreline_client::lateness::{Lag, known_age, of_all_groups, total, trend_in_words};
 use coreline_client::topic_use::active_brokers;
-use coreline_client::{Silent, Trouble};
+use coreline_formats::Error;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use maud::{Html, html};
@@ -53,7 +54,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
 
 /// The coordinators tell the lags of all groups at once, which sorts the list. The members are counted only for one page, because
 /// there may be thousands of groups.
-fn ask(work: &Work, user: &User, query: &Params) -> Result<Found, Trouble> {
+fn ask(work: &Work, user: &User, query: &Params) -> Result<Found, Error> {
     let mut cluster = Groups::connect(&work.access.servers, &work.access.options)?;
     let (wanted, mut silent) = (query.get("q").unwrap_or_default(), Silent::new());
     let (listed, mut brokers) = (cluster.list_answering(&mut silent)?, active_brokers(&work.access)?);

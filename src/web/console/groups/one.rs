@@ -10,10 +10,10 @@ use crate::console::page_elements::{
 use crate::console::{Page, Tab};
 use crate::history::History;
 use crate::request::{Asked, Params};
-use coreline_client::Trouble;
 use coreline_client::groups::share::{Progress, SHARE};
 use coreline_client::groups::{self, Description, Groups, Member, TopicPartition, rows};
 use coreline_client::lateness::{Lag, in_words, known_age, retention_warnings};
+use coreline_formats::Error;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use maud::{Html, html};
@@ -72,7 +72,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
 /// The progress of a share group, which has no committed offsets.
 type Shared = BTreeMap<TopicPartition, Progress>;
 
-fn ask(work: &Work, name: &str) -> Result<Option<(Found, Shared)>, Trouble> {
+fn ask(work: &Work, name: &str) -> Result<Option<(Found, Shared)>, Error> {
     let mut groups = Groups::connect(&work.access.servers, &work.access.options)?;
     let Some(listed) = groups.find(name)? else { return Ok(None) };
     let group = groups.describe_as(&listed.kind, name)?;

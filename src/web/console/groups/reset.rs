@@ -8,11 +8,11 @@ use crate::console::actions::{self, Command, SCOPE};
 use crate::console::page_elements::{Mood, notice, number, pager, rows_of_page};
 use crate::console::{Page, Tab};
 use crate::request::{Asked, Params};
-use coreline_client::Trouble;
 use coreline_client::groups::{Groups, Member, TopicPartition};
 use coreline_client::in_words::parse_time;
 use coreline_client::offset_reset::{self, Offsets, Plan, Target, state_with_members};
 use coreline_cluster::controller::ClusterImage;
+use coreline_formats::{Error, failure};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use hyper::StatusCode;
@@ -76,7 +76,7 @@ fn target(query: &Params) -> Result<Option<Target>, Refusal> {
     }
 }
 
-fn preview(work: &Work, group: &str, topic: Option<&str>, target: Option<Target>) -> Result<Option<Preview>, Trouble> {
+fn preview(work: &Work, group: &str, topic: Option<&str>, target: Option<Target>) -> Result<Option<Preview>, Error> {
     let mut groups = Groups::connect(&work.access.servers, &work.access.options)?;
     let Some(listed) = groups.find(group)? else { return Ok(None) };
     let members = groups.describe_as(&listed.kind, group)?.members;
@@ -85,7 +85,7 @@ fn preview(work: &Work, group: &str, topic: Option<&str>, target: Option<Target>
     if let Some(target) = target {
         let partitions = partitions(&mut groups, &committed, topic)?;
         if partitions.len() > PARTITIONS_MAX {
-            return Err(format!("{} partitions are too many for one page: choose a topic", partitions.len()).into());
+            return Err(failure!("{} partitions are too many for one page: choose a topic", partitions.len()));
         }
         plan = Some(offset_reset::plan(&mut groups, target, &partitions, &committed)?);
     }
@@ -93,9 +93,9 @@ fn preview(work: &Work, group: &str, topic: Option<&str>, target: Option<Target>
 }
 
 /// Returns the partitions of a topic, or all that the group has read.
-fn partitions(groups: &mut Groups, committed: &Offsets, topic: Option<&str>) -> Result<Vec<TopicPartition>, Trouble> {
+fn partitions(groups: &mut Groups, committed: &Offsets, topic: Option<&str>) -> Result<Vec<TopicPartition>, Error> {
     let Some(topic) = topic else { return Ok(committed.keys().cloned().collect()) };
-    let count = groups.partitions(topic)?.ok_or_else(|| format!("there is no topic {topic}"))?;
+    let count = groups.partitions(topic)?.ok_or_else(|| failure!("there is no topic {topic}"))?;
     Ok((0..count).map(|partition| (topic.to_owned(), partition)).collect())
 }
 
@@ -254,7 +254,7 @@ pub(super) async fn act(app: &App, asked: &Asked) -> Result<Answer, Refusal> {
             return Err(Refusal::new(StatusCode::CONFLICT, why));
         }
     }
-    let commit = move |work: &Work| -> Result<Option<String>, Trouble> {
+    let commit = move |work: &Work| -> Result<Option<String>, Error> {
         let mut groups = Groups::connect(&work.access.servers, &work.access.options)?;
         let state = state_with_members(&mut groups, &group)?;
         if state.is_none() {

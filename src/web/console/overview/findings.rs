@@ -253,7 +253,7 @@ mod tests {
         quorum.leader = -1;
         sick.controllers = Some(Ok(quorum));
         assert_eq!(whats(&sick, true), ["No active controller"]);
-        sick.controllers = Some(Err("no answer".to_owned()));
+        sick.controllers = Some(Err("no answer".into()));
         assert_eq!(whats(&sick, true), ["No controller is reachable: no answer"]);
     }
 

@@ -12,10 +12,11 @@ use crate::console::actions::{Action, Command, Field, Input, Needs, Outcome, Pla
 use crate::console::page_elements::number;
 use crate::request::Params;
 use bytes::Bytes;
+use coreline_client::fetched_records;
 use coreline_client::in_words::{counted, parse_time};
 use coreline_client::record_json::{text_or_hex, write_line};
-use coreline_client::{Trouble, fetched_records};
 use coreline_connection::OffsetSpec;
+use coreline_formats::Error;
 use coreline_formats::log::batch::{Record, RecordBatchHeader};
 use coreline_registry::wire::{id_headers, with_prefix};
 use coreline_security::acl_binding::Operation;
@@ -60,11 +61,11 @@ enum Start {
 }
 
 /// Returns the offsets to read in each partition.
-fn ranges(logs: &mut Logs, partitions: &[i32], start: Start) -> Result<Vec<(i32, Range<i64>)>, Trouble> {
+fn ranges(logs: &mut Logs, partitions: &[i32], start: Start) -> Result<Vec<(i32, Range<i64>)>, Error> {
     let mut at_time =
         if let Start::Time(ms) = start { logs.look_up(partitions, OffsetSpec::At(ms)) } else { Default::default() };
-    let range = |(partition, all): (i32, Result<Range<i64>, Trouble>)| {
-        let about = |why: Trouble| why.about(format_args!("partition {partition}"));
+    let range = |(partition, all): (i32, Result<Range<i64>, Error>)| {
+        let about = |why: Error| why.about(format_args!("partition {partition}"));
         let all = all.map_err(about)?;
         let first = match start {
             Start::Offset(offset) if offset < 0 => all.end.saturating_add(offset),
@@ -145,7 +146,7 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    fn write(mut self, topic: &str, ranges: &[(i32, Range<i64>)]) -> Result<Vec<u8>, Trouble> {
+    fn write(mut self, topic: &str, ranges: &[(i32, Range<i64>)]) -> Result<Vec<u8>, Error> {
         let mut logs = Logs::open(&self.work.access, topic)?;
         for (partition, offsets) in ranges {
             self.partition = *partition;

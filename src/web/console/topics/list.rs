@@ -16,6 +16,7 @@ use coreline_client::topic_volumes::{Volume, measure};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_cluster::settings::topic_config;
 use coreline_config::BrokerConfig;
+use coreline_formats::Error;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use maud::{Html, html};
@@ -67,7 +68,7 @@ impl Figures {
         topics.sort_by_cached_key(|topic| Reverse(self.of(topic, column)));
     }
 
-    fn add_volumes(&mut self, work: &Work, user: &User, topics: &[&TopicImage]) -> Result<(), String> {
+    fn add_volumes(&mut self, work: &Work, user: &User, topics: &[&TopicImage]) -> Result<(), Error> {
         let leaders = &mut Leaders::connect(&work.access.servers, &work.access.options)?;
         for names in topics.chunks(1000).map(|chunk| chunk.iter().map(|topic| &*topic.name).collect::<Vec<_>>()) {
             work.check()?;

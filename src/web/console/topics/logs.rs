@@ -4,9 +4,10 @@
 use coreline_client::groups::TopicPartition;
 use coreline_client::leaders::Leaders;
 use coreline_client::partition_lookups::Size;
-use coreline_client::{ClusterAccess, Trouble};
+use coreline_client::{ClusterAccess, refused_with_reason};
 use coreline_config::PAGE_BATCH_BYTES;
 use coreline_connection::{FetchLimits, Marks, OffsetSpec, Positions};
+use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::log::batch::{BatchError, Record, RecordBatchHeader, batches, for_each_record};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
@@ -26,7 +27,7 @@ const RECORD_BYTES: i64 = 1 << 10;
 static LARGE_BATCH: Mutex<()> = Mutex::new(());
 
 /// A result for each partition; an error says why there is none.
-pub(super) type ByPartition<T> = BTreeMap<i32, Result<T, Trouble>>;
+pub(super) type ByPartition<T> = BTreeMap<i32, Result<T, Error>>;
 
 /// The logs of a topic.
 pub(super) struct Logs {
@@ -47,7 +48,7 @@ pub(super) trait Visitor {
 }
 
 impl Logs {
-    pub(super) fn open(access: &ClusterAccess, topic: &str) -> Result<Self, String> {
+    pub(super) fn open(access: &ClusterAccess, topic: &str) -> Result<Self, Error> {
         let mut leaders = Leaders::connect(&access.servers, &access.options)?;
         leaders.refresh(Some(&[topic]))?;
         Ok(Self { topic: topic.to_owned(), leaders })
@@ -87,7 +88,7 @@ impl Logs {
         partition: i32,
         offsets: &Range<i64>,
         visitor: &mut dyn Visitor,
-    ) -> Result<bool, Trouble> {
+    ) -> Result<bool, Error> {
         let leader = self.leaders.of(&self.topic, partition)?;
         let bytes = (offsets.end - offsets.start).saturating_mul(RECORD_BYTES).clamp(BYTES_MIN, BYTES_MAX);
         let limits = FetchLimits { wait: Duration::ZERO, partition_bytes: i32::try_from(bytes).unwrap_or(i32::MAX) };
@@ -109,7 +110,7 @@ impl Logs {
                     next = first.filter(|first| *first > next).unwrap_or(offsets.end);
                     continue;
                 }
-                code => return Err(Trouble::with_reason(code, None)),
+                code => return Err(refused_with_reason(code, None)),
             }
             // The batch at the log start offset may begin with deleted records.
             let after = read_batches(&fetched.batches, &marks, &(next..offsets.end), visitor);

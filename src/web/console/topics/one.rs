@@ -11,7 +11,6 @@ use crate::console::actions::{Offer, produce::PRODUCE, topics};
 use crate::console::settings::{Setting, by_source, describe};
 use crate::history::History;
 use crate::request::Asked;
-use coreline_client::Trouble;
 use coreline_client::partition_lookups::Size;
 use coreline_client::settings::Kind;
 use coreline_client::topic_use::{Use, Uses};
@@ -19,6 +18,7 @@ use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_config::tiering::is_enabled;
 use coreline_connection::Client;
 use coreline_formats::ids::BrokerId;
+use coreline_formats::{Error, failure};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use maud::{Html, html};
@@ -30,7 +30,7 @@ const REFRESH: Duration = Duration::from_secs(10);
 
 /// What this node has to ask brokers for: the metadata do not have it.
 struct Details {
-    settings: Result<Vec<Setting>, Trouble>,
+    settings: Result<Vec<Setting>, Error>,
     offsets: ByPartition<Range<i64>>,
     /// Bytes of the logs of leaders.
     sizes: BTreeMap<i32, Size>,
@@ -44,9 +44,9 @@ fn ask(
     topic: &str,
     partitions: &[i32],
     (sees_sizes, sees_settings): (bool, bool),
-) -> Result<Details, Trouble> {
+) -> Result<Details, Error> {
     let mut logs = Logs::open(&work.access, topic)?;
-    let needed = || Err(format!("viewing them requires an ACL that allows DESCRIBE_CONFIGS on TOPIC {topic}").into());
+    let needed = || Err(failure!("viewing them requires an ACL that allows DESCRIBE_CONFIGS on TOPIC {topic}"));
     let Uses { mut topics, failures } = Uses::gather(&work.access, &[topic.to_owned()], sees_sizes)?;
     Ok(Details {
         used: topics.remove(topic).unwrap_or_default(),

@@ -125,7 +125,7 @@ impl Content {
             }
             (Some(decoded), None) if decoded.is_coincidence(bytes) => {}
             (Some(Decoded { schema, value: Err(why), .. }), _) => {
-                (content.schema, content.trouble) = (Some(schema.0), Some(why))
+                (content.schema, content.trouble) = (Some(schema.0), Some(why.into_message()))
             }
             (None, Some(header)) => {
                 content.trouble = identify(header).map(|(schema, _)| format!("{schema} is not registered"));
@@ -288,7 +288,7 @@ mod tests {
     fn a_page_never_takes_content_for_markup() {
         let page = read(b"<script>alert('1')</script>\"", IN_LIST).to_markup(true).into_string();
         assert_eq!(page, "<pre class=\"value short wrap\">&lt;script&gt;alert('1')&lt;/script&gt;&quot;</pre>");
-        let schema = |_: &[u8]| Some(Decoded { schema: SchemaId(7), value: Err("<b>".to_owned()), in_order: None });
+        let schema = |_: &[u8]| Some(Decoded { schema: SchemaId(7), value: Err("<b>".into()), in_order: None });
         let page = Content::read(Some(b"\0\0\0\0\x07<"), &schema, IN_LIST).to_markup(false).into_string();
         assert!(page.contains("schema 7") && page.contains("&lt;b&gt;") && page.contains(" 3c "), "{page}");
     }
@@ -355,7 +355,7 @@ mod tests {
     fn an_integer_is_no_missing_schema() {
         let missing = |bytes: &[u8]| {
             let (schema, _) = coreline_registry::wire::split(bytes)?;
-            Some(Decoded { schema, value: Err("not found".to_owned()), in_order: None })
+            Some(Decoded { schema, value: Err("not found".into()), in_order: None })
         };
         for integer in [0, 255, 1 << 24, 1_700_000_000_000_i64] {
             let content = Content::read(Some(&integer.to_be_bytes()), &missing, IN_LIST);

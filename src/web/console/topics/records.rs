@@ -10,10 +10,10 @@ use super::search::{Found, Order, Search, Window};
 use crate::answer::Refusal;
 use crate::app::{App, Work};
 use crate::request::{Asked, Params};
-use coreline_client::Trouble;
 use coreline_client::in_words::counted;
 use coreline_cluster::controller::TopicImage;
 use coreline_connection::OffsetSpec;
+use coreline_formats::Error;
 use coreline_formats::log::batch::{Record, RecordBatchHeader};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -110,13 +110,7 @@ fn places(logs: &mut Logs, partitions: &[i32], wanted: &Wanted, troubles: &mut V
     places
 }
 
-fn search(
-    work: &Work,
-    decode: Decode<'_>,
-    topic: &str,
-    partitions: &[i32],
-    wanted: &Wanted,
-) -> Result<Listed, Trouble> {
+fn search(work: &Work, decode: Decode<'_>, topic: &str, partitions: &[i32], wanted: &Wanted) -> Result<Listed, Error> {
     let (mut logs, mut troubles, mut is_late) = (Logs::open(&work.access, topic)?, Vec::new(), false);
     let places = places(&mut logs, partitions, wanted, &mut troubles);
     let mut search = Search::new(wanted.start.order(), RECORDS_MAX, places);
@@ -130,7 +124,7 @@ fn search(
                 break;
             }
             Err(why) => {
-                reading.miss(why.into());
+                reading.miss(why.into_message());
                 search.give_up(partition);
             }
         }

@@ -30,7 +30,7 @@ pub(in crate::console) static UNDELETE: Action = Action {
 };
 
 pub(in crate::console) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
-    let ask = |work: &Work| Ok(contents(&mut Client::connect(&work.access.servers, &work.access.options)?)?);
+    let ask = |work: &Work| contents(&mut Client::connect(&work.access.servers, &work.access.options)?);
     let topics = app.on_thread(asked.user.asker(), ask).await?;
     let (shown, offer) = (rows_of_page(asked.query(), topics.len()), Offer::to(&asked.user, app));
     let row = |topic: &TrashedTopic| {
@@ -65,7 +65,7 @@ async fn undelete(input: Input) -> Result<Plan, Refusal> {
         ..ManageTrashRequest::default()
     };
     let check = ManageTrashRequest { validate_only: true, ..request.clone() };
-    let found = input.call(move |client| Ok(send(client, &check)?)).await?;
+    let found = input.call(move |client| send(client, &check)).await?;
     let topic = found.first().ok_or_else(|| Refusal::not_found(format!("topic {name}")))?;
     let effect = html! {
         p {
@@ -83,6 +83,6 @@ async fn undelete(input: Input) -> Result<Plan, Refusal> {
     if let Some(why) = input.work(move |work| Ok(running_groups::objection(&work.access, &[wanted.as_str()]))).await? {
         return Err(conflict(format!("{why}. If that is intended, run: {}", command.switch("force"))));
     }
-    let apply = input.call(move |client| Ok(send(client, &request)?));
+    let apply = input.call(move |client| send(client, &request));
     Ok(Plan::leading_to(address(&["console", "topics", &name], &[]), effect, command, apply))
 }

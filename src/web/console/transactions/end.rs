@@ -8,9 +8,9 @@ use crate::console::actions::{self, Command};
 use crate::console::page_elements::{address, facts, moment, number};
 use crate::console::{Page, Tab};
 use crate::request::{Asked, Params};
-use coreline_client::Trouble;
 use coreline_client::groups::TopicPartition;
 use coreline_client::transactions::{Abort, Description, Transactions};
+use coreline_formats::Error;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use hyper::StatusCode;
@@ -47,7 +47,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
             of_id(&found.filter(|found| is_open(&found.state)).ok_or_else(gone)?)
         }
         Which::At(partition, offset) => {
-            let find = move |work: &Work| -> Result<_, Trouble> {
+            let find = move |work: &Work| -> Result<_, Error> {
                 let found = connect(work)?.open_at(&partition, offset)?;
                 let held = held_back(work, std::slice::from_ref(&partition))?;
                 Ok(found.map(|found| (found, held.get(&partition).copied())))
@@ -60,7 +60,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     Ok(Page { title, tab: Tab::Transactions, above, content, refresh: None })
 }
 
-fn connect(work: &Work) -> Result<Transactions, String> {
+fn connect(work: &Work) -> Result<Transactions, Error> {
     Transactions::connect(&work.access.servers, &work.access.options)
 }
 
@@ -155,7 +155,7 @@ pub(super) async fn act(app: &App, asked: &Asked) -> Result<Answer, Refusal> {
 }
 
 /// Returns false if there is another transaction than the one of this producer id, epoch and start, or none.
-fn end(cluster: &mut Transactions, which: &Which, shown: (i64, i16), started_ms: Option<i64>) -> Result<bool, Trouble> {
+fn end(cluster: &mut Transactions, which: &Which, shown: (i64, i16), started_ms: Option<i64>) -> Result<bool, Error> {
     match which {
         Which::Id(id) => {
             let found = cluster.describe(id)?.filter(|found| is_open(&found.state));

@@ -10,9 +10,10 @@ use crate::console::{Page, Tab};
 use crate::request::{Asked, Params};
 use coreline_client::groups::TopicPartition;
 use coreline_client::in_words::counted;
+use coreline_client::now_ms;
 use coreline_client::transactions::{Open, Transactions};
-use coreline_client::{Trouble, now_ms};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
+use coreline_formats::Error;
 use coreline_node::net::on_behalf::Asker;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -68,7 +69,7 @@ fn topics(image: &ClusterImage, query: &Params, is_seen: impl Fn(&str) -> bool) 
     partitions.collect()
 }
 
-fn search(work: &Work, topics: Vec<Vec<TopicPartition>>, minutes: i64) -> Result<Found, Trouble> {
+fn search(work: &Work, topics: Vec<Vec<TopicPartition>>, minutes: i64) -> Result<Found, Error> {
     let mut cluster = Transactions::connect(&work.access.servers, &work.access.options)?;
     let (mut found, mut portion) = (Found::default(), Vec::new());
     let mut topics = topics.into_iter().filter(|topic| !topic.is_empty()).peekable();

@@ -7,7 +7,8 @@ use crate::console::page_elements::{Mood, address, badge, filter, moment, notice
 use crate::console::{Page, Tab};
 use crate::request::{Asked, Params};
 use coreline_client::transactions::{Description, Listed, Transactions};
-use coreline_client::{Silent, Trouble, now_ms};
+use coreline_client::{Silent, now_ms};
+use coreline_formats::Error;
 use maud::{Html, html};
 
 /// Open transactions whose age is looked up, to sort them by it. Of more, the others follow without an age.
@@ -27,7 +28,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     Ok(Page { title, tab: Tab::Transactions, above: None, content, refresh: Some(REFRESH) })
 }
 
-fn ask(work: &Work, wanted: &str) -> Result<(Vec<Shown>, Silent), Trouble> {
+fn ask(work: &Work, wanted: &str) -> Result<(Vec<Shown>, Silent), Error> {
     let mut cluster = Transactions::connect(&work.access.servers, &work.access.options)?;
     let mut silent = Silent::new();
     let mut listed = cluster.list_answering(&mut silent)?;

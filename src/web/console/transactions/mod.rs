@@ -17,9 +17,9 @@ use super::page_elements::{self, Mood};
 use crate::answer::{Answer, Refusal};
 use crate::app::{App, Work};
 use crate::request::Asked;
-use coreline_client::Trouble;
 use coreline_client::groups::{Groups, TopicPartition};
 use coreline_connection::OffsetSpec;
+use coreline_formats::Error;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -60,7 +60,7 @@ fn age(ms: i64) -> String {
 
 /// Returns how many records of each partition consumers with `read_committed` do not get yet, because they come after the
 /// beginning of an open transaction.
-fn held_back(work: &Work, partitions: &[TopicPartition]) -> Result<BTreeMap<TopicPartition, i64>, Trouble> {
+fn held_back(work: &Work, partitions: &[TopicPartition]) -> Result<BTreeMap<TopicPartition, i64>, Error> {
     let mut cluster = Groups::connect(&work.access.servers, &work.access.options)?;
     let stable = cluster.last_stable_offsets(partitions)?;
     let mut ends = cluster.log_offsets(partitions, OffsetSpec::Latest)?;

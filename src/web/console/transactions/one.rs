@@ -8,8 +8,9 @@ use crate::console::page_elements::{Mood, address, badge, facts, moment, number,
 use crate::console::{Page, Tab};
 use crate::request::{Asked, Params};
 use coreline_client::groups::TopicPartition;
+use coreline_client::now_ms;
 use coreline_client::transactions::{Description, Transactions};
-use coreline_client::{Trouble, now_ms};
+use coreline_formats::Error;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use maud::{Html, html};
@@ -27,7 +28,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     Ok(Page { title: name, tab: Tab::Transactions, above: Some(Vec::new()), content, refresh: Some(REFRESH) })
 }
 
-fn ask(work: &Work, id: &str) -> Result<Option<Found>, Trouble> {
+fn ask(work: &Work, id: &str) -> Result<Option<Found>, Error> {
     let mut cluster = Transactions::connect(&work.access.servers, &work.access.options)?;
     let Some(found) = cluster.describe(id)? else { return Ok(None) };
     let partitions: Vec<TopicPartition> = found.partitions.iter().cloned().collect();

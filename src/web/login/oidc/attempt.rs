@@ -11,6 +11,7 @@
 //! ```
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
+use coreline_formats::{Error, failure};
 use coreline_security::Secret;
 use ring::hmac;
 
@@ -56,7 +57,7 @@ impl Attempts<'_> {
     }
 
     /// Returns the login that a browser has begun. The error has no text from `state`, which anybody can put into a link.
-    pub(super) fn resume(self, cookie: Option<&str>, state: &str, now_ms: i64) -> Result<Attempt, String> {
+    pub(super) fn resume(self, cookie: Option<&str>, state: &str, now_ms: i64) -> Result<Attempt, Error> {
         let read = || {
             let (body, _) = state.rsplit_once('.')?;
             let mut parts = body.split('.');
@@ -65,18 +66,18 @@ impl Attempts<'_> {
         };
         let (body, node, expires_ms, next) = read().ok_or("the response has no valid state: log in again")?;
         if node != self.node {
-            return Err(format!(
+            return Err(failure!(
                 "it began on node {node}, but the response came to node {}: the load balancer needs session affinity",
                 self.node
             ));
         }
         if now_ms >= expires_ms {
-            return Err(format!("it took more than {MINUTES_MAX} minutes: log in again"));
+            return Err(failure!("it took more than {MINUTES_MAX} minutes: log in again"));
         }
         let attempt = cookie.map(|cookie| self.attempt(cookie, body, next));
         let attempt = attempt.filter(|attempt| Secret::new(state).is(attempt.state.as_bytes()));
         let why = "it did not begin in this browser, or the node has restarted since: allow cookies, and log in again";
-        attempt.ok_or_else(|| why.to_owned())
+        attempt.ok_or_else(|| why.into())
     }
 }
 
@@ -110,7 +111,7 @@ mod tests {
             (node.resume(Some(&own), "", 0), "no valid state"),
         ] {
             let why = resumed.expect_err(expected);
-            assert!(why.contains(expected), "{why}");
+            assert!(why.message().contains(expected), "{why}");
         }
     }
 

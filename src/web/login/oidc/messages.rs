@@ -6,6 +6,7 @@ use super::attempt::Attempt;
 use crate::request::Params;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use coreline_config::OidcSettings;
+use coreline_formats::{Error, failure};
 use coreline_security::Secret;
 use coreline_security::oauth::KeySet;
 use coreline_security::oauth::claims::SignedRules;
@@ -80,12 +81,12 @@ impl Metadata {
         format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'))
     }
 
-    pub(super) fn parse(text: &[u8], issuer: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &[u8], issuer: &str) -> Result<Self, Error> {
         let read: Self =
-            serde_json::from_slice(text).map_err(|error| format!("expected OpenID provider metadata: {error}"))?;
+            serde_json::from_slice(text).map_err(|error| failure!("expected OpenID provider metadata: {error}"))?;
         if read.issuer != issuer {
             let found = quoted(&read.issuer);
-            return Err(format!("its issuer is {found}, but coreline.http.oidc.issuer is {issuer:?}"));
+            return Err(failure!("its issuer is {found}, but coreline.http.oidc.issuer is {issuer:?}"));
         }
         let is_allowed = |url: &str| {
             let has_scheme = url.starts_with("https://") || url.starts_with("http://") && issuer.starts_with("http://");
@@ -94,17 +95,17 @@ impl Metadata {
         let needed = [&*read.authorization_endpoint, &*read.token_endpoint, &read.jwks_uri];
         let mut endpoints = needed.iter().copied().chain(&read.userinfo_endpoint).chain(&read.end_session_endpoint);
         if let Some(url) = endpoints.find(|url| !is_allowed(url)) {
-            return Err(format!("expected https:// URLs as its endpoints, got {}", quoted(url)));
+            return Err(failure!("expected https:// URLs as its endpoints, got {}", quoted(url)));
         }
         if lacks(read.code_challenge_methods_supported.as_deref(), "S256") {
-            return Err("the provider does not support PKCE with the method S256".to_owned());
+            return Err("the provider does not support PKCE with the method S256".into());
         }
         Ok(read)
     }
 
     fn client(&self, settings: &OidcSettings) -> Result<Client<EndpointSet>, Failure> {
         let redirect = RedirectUrl::new(settings.redirect_url.clone()).map_err(|why| {
-            Failure::Unavailable(format!("coreline.http.oidc.redirect.url is not a valid URL: {why}"))
+            Failure::Unavailable(failure!("coreline.http.oidc.redirect.url is not a valid URL: {why}"))
         })?;
         let wants_form = lacks(self.token_endpoint_auth_methods_supported.as_deref(), "client_secret_basic");
         let client = Client::<EndpointNotSet>::new(ClientId::new(settings.client_id.clone()))
@@ -144,16 +145,16 @@ impl Metadata {
 
     /// Returns the authorization code that a browser brings from the provider. `iss` (RFC 9207) keeps the code of another
     /// provider from being sent to this one.
-    pub(super) fn code_in<'a>(&self, response: &'a Params) -> Result<&'a str, String> {
+    pub(super) fn code_in<'a>(&self, response: &'a Params) -> Result<&'a str, Error> {
         let is_promised = self.authorization_response_iss_parameter_supported == Some(true);
         if response.get("iss").map_or(is_promised, |issuer| issuer != self.issuer) {
-            return Err("the response does not name the configured identity provider in its parameter iss".to_owned());
+            return Err("the response does not name the configured identity provider in its parameter iss".into());
         }
         if let Some(error) = response.get("error") {
             let why = quoted(&format!("{error} {}", response.get("error_description").unwrap_or_default()));
-            return Err(format!("the identity provider responded with {why}"));
+            return Err(failure!("the identity provider responded with {why}"));
         }
-        response.get("code").ok_or_else(|| "the identity provider's response has no code".to_owned())
+        response.get("code").ok_or_else(|| "the identity provider's response has no code".into())
     }
 
     /// Exchanges a code for tokens. `post` gets a URL, the header `Authorization` and a form, and returns a status and a body.
@@ -162,7 +163,7 @@ impl Metadata {
         settings: &OidcSettings,
         attempt: &Attempt,
         code: &str,
-        post: impl Fn(&str, Option<Secret>, String) -> Result<(u16, Vec<u8>), String>,
+        post: impl Fn(&str, Option<Secret>, String) -> Result<(u16, Vec<u8>), Error>,
     ) -> Result<Tokens, Failure> {
         let send = |request: HttpRequest| {
             let header = request.headers().get("authorization").and_then(|value| value.to_str().ok());
@@ -185,7 +186,7 @@ impl Metadata {
                     scope: tokens.scopes().map(|all| Vec::from_iter(all.iter().map(|one| one.as_str())).join(" ")),
                 });
             }
-            Err(RequestTokenError::Request(why)) => return Err(Failure::Unavailable(why.to_string())),
+            Err(RequestTokenError::Request(why)) => return Err(Failure::Unavailable(failure!("{why}"))),
             Err(RequestTokenError::ServerResponse(error)) => {
                 let is_stale = *error.error() == BasicErrorResponseType::InvalidGrant;
                 (error.to_string(), if is_stale { "log in again" } else { check_client })
@@ -194,7 +195,7 @@ impl Metadata {
             Err(RequestTokenError::Parse(error, _)) => (format!("invalid response at {}", error.path()), check_client),
             Err(RequestTokenError::Other(why)) => (why, check_client),
         };
-        Err(Failure::Rejected(format!("the identity provider issued no ID token ({}): {advice}", quoted(&why))))
+        Err(Failure::Rejected(failure!("the identity provider issued no ID token ({}): {advice}", quoted(&why))))
     }
 }
 
@@ -215,7 +216,7 @@ pub(super) struct Tokens {
 }
 
 /// Checks the signature and the times of a token.
-fn signed_claims(token: &str, keys: &KeySet, now_ms: i64) -> Result<Claims, String> {
+fn signed_claims(token: &str, keys: &KeySet, now_ms: i64) -> Result<Claims, Error> {
     // The callers have their own rules for the audience and the issuer.
     let rules = SignedRules {
         audiences: Vec::new(),
@@ -225,7 +226,7 @@ fn signed_claims(token: &str, keys: &KeySet, now_ms: i64) -> Result<Claims, Stri
         scope_claim: String::new(),
         clock_skew_ms: CLOCK_SKEW_MS,
     };
-    rules.check(token, keys, now_ms).map(|token| token.claims).map_err(|refusal| refusal.why)
+    rules.check(token, keys, now_ms).map(|token| token.claims).map_err(|refusal| refusal.why.into())
 }
 
 /// Checks that the provider has issued an ID token to this console, for this login.
@@ -235,9 +236,9 @@ pub(super) fn claims_of(
     settings: &OidcSettings,
     nonce: &str,
     now_ms: i64,
-) -> Result<Claims, String> {
-    let invalid = |why: &str| format!("the ID token is invalid: {why}");
-    let claims = signed_claims(id_token, keys, now_ms).map_err(|why| invalid(&why))?;
+) -> Result<Claims, Error> {
+    let invalid = |why: &str| failure!("the ID token is invalid: {why}");
+    let claims = signed_claims(id_token, keys, now_ms).map_err(|why| invalid(why.message()))?;
     let says = |name: &str, expected: &str| claims.get(name).and_then(Value::as_str) == Some(expected);
     let audiences = match claims.get("aud") {
         Some(Value::Array(all)) => &all[..],
@@ -284,9 +285,9 @@ impl AccessClaims {
 }
 
 /// Returns the claims of a UserInfo response.
-pub(super) fn user_info_in(body: &[u8], id_token: &Claims) -> Result<Claims, String> {
+pub(super) fn user_info_in(body: &[u8], id_token: &Claims) -> Result<Claims, Error> {
     let claims = serde_json::from_slice::<Claims>(body).ok().filter(|claims| claims.get("sub") == id_token.get("sub"));
-    claims.ok_or_else(|| "its response is not JSON about the user of the ID token".to_owned())
+    claims.ok_or_else(|| "its response is not JSON about the user of the ID token".into())
 }
 
 #[cfg(test)]
@@ -332,15 +333,15 @@ mod tests {
         object
     }
 
-    fn metadata(changes: &Value) -> Result<Metadata, String> {
+    fn metadata(changes: &Value) -> Result<Metadata, Error> {
         let valid = json!({"issuer": ISSUER, "authorization_endpoint": "https://idp/a?p=1",
             "token_endpoint": "https://idp/t", "jwks_uri": "https://idp/k"});
         Metadata::parse(changed(valid, changes).to_string().as_bytes(), ISSUER)
     }
 
     /// Checks that a result is an error with a text, or no error if that is empty.
-    fn assert_outcome<T>(result: Result<T, String>, expected: &str) {
-        let why = result.err().unwrap_or_default();
+    fn assert_outcome<T>(result: Result<T, Error>, expected: &str) {
+        let why = result.err().map(Error::into_message).unwrap_or_default();
         assert!(why.contains(expected) && why.is_empty() == expected.is_empty(), "expected {expected:?}, got {why:?}");
     }
 
@@ -385,9 +386,9 @@ mod tests {
             let sent = Cell::new(None);
             let failed = provider.exchange(settings, &attempt, "c", |_, header, form| {
                 sent.set(Some((header, form)));
-                Err("no response".to_owned())
+                Err("no response".into())
             });
-            assert!(matches!(failed, Err(Failure::Unavailable(why)) if why == "no response"));
+            assert!(matches!(failed, Err(Failure::Unavailable(why)) if why.message() == "no response"));
             let (header, form) = sent.take().expect("a request");
             let (_, rest) = form.split_once(&format!("&code_verifier={VERIFIER}")).expect("PKCE");
             (header, rest.split_once("&redirect_uri=").expect("the callback").0.to_owned())
@@ -455,6 +456,7 @@ mod tests {
             let error = json!({"error": "e", "error_description": text, "id_token": "hunter2-hunter2"});
             for (status, body) in [(status, error), (200, json!("hunter2-hunter2"))] {
                 let Err(Failure::Rejected(why)) = tokens(status, &body) else { panic!("{body} has no tokens") };
+                let why = why.message();
                 prop_assert!(why.len() < 2500 && !why.contains(['\n', '\r']) && !why.contains("hunter2-hunter2"));
             }
             prop_assert!(Metadata::parse(text.as_bytes(), ISSUER).is_err());

@@ -9,6 +9,7 @@ use crate::now;
 use crate::request::Params;
 use coreline_client::now_ms;
 use coreline_config::OidcSettings;
+use coreline_formats::{Error, failure};
 use coreline_io::Monotonic;
 use coreline_node::security::provider_request::ProviderRequest;
 use coreline_security::Secret;
@@ -33,11 +34,11 @@ const RESPONSE_WITHIN: Duration = Duration::from_secs(5);
 /// browser reports a provider that is down.
 const METADATA_KEPT: Duration = Duration::from_secs(3);
 
-type Discovery = Result<Arc<Metadata>, String>;
+type Discovery = Result<Arc<Metadata>, Error>;
 /// A user, or why the user is turned away.
 type Admission = Result<User, Failure>;
 /// The status and the body of a response, or why there is none.
-type Response = Result<(u16, Vec<u8>), String>;
+type Response = Result<(u16, Vec<u8>), Error>;
 
 /// See the [module](self).
 #[derive(Debug)]
@@ -91,7 +92,7 @@ impl Provider {
         work: impl FnOnce(&Self, &Metadata) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Failure> {
         let Some(_place) = self.waiting.enter(address) else {
-            return Err(Failure::Unavailable("too many logins are waiting for the identity provider".to_owned()));
+            return Err(Failure::Unavailable("too many logins are waiting for the identity provider".into()));
         };
         let done = timeout(WAIT_MAX, async {
             let (thread, this) = (Arc::clone(&self.threads).acquire_owned().await.ok()?, Arc::clone(self));
@@ -102,7 +103,7 @@ impl Provider {
             });
             task.await.ok()
         });
-        let late = || format!("the identity provider has not responded within {} s", WAIT_MAX.as_secs());
+        let late = || failure!("the identity provider has not responded within {} s", WAIT_MAX.as_secs());
         done.await.ok().flatten().unwrap_or_else(|| Err(Failure::Unavailable(late())))
     }
 
@@ -162,10 +163,12 @@ impl Provider {
     }
 
     /// Fails only for an outage. A refusal would be the same at each further login.
-    fn user_info(&self, url: &str, access_token: &str, id_token: &Claims) -> Result<UserInfo, String> {
+    fn user_info(&self, url: &str, access_token: &str, id_token: &Claims) -> Result<UserInfo, Error> {
         let bearer = Secret::new(format!("Bearer {access_token}"));
         Ok(match unless_outage(url, self.request(url, Some(bearer), None).send())? {
-            (200, body) => user_info_in(&body, id_token).map_or_else(UserInfo::Refused, UserInfo::Claims),
+            (200, body) => {
+                user_info_in(&body, id_token).map_or_else(|why| UserInfo::Refused(why.into_message()), UserInfo::Claims)
+            }
             (status, _) => UserInfo::Refused(format!("it returned HTTP status {status}")),
         })
     }
@@ -174,18 +177,18 @@ impl Provider {
 /// Makes an error of the server count as no response.
 fn unless_outage(url: &str, response: Response) -> Response {
     match response {
-        Ok((status @ (408 | 429 | 500..), _)) => Err(format!("{url}: it returned HTTP status {status}")),
-        other => other.map_err(|why| format!("{url}: {why}")),
+        Ok((status @ (408 | 429 | 500..), _)) => Err(failure!("{url}: it returned HTTP status {status}")),
+        other => other.map_err(|why| why.about(url)),
     }
 }
 
 /// Parses the body of a response that must be a success.
-fn document<T>(url: &str, response: Response, parse: impl FnOnce(&[u8]) -> Result<T, String>) -> Result<T, String> {
+fn document<T>(url: &str, response: Response, parse: impl FnOnce(&[u8]) -> Result<T, Error>) -> Result<T, Error> {
     let parsed = response.and_then(|(status, body)| match status {
         200 => parse(&body),
-        _ => Err(format!("it returned HTTP status {status}")),
+        _ => Err(failure!("it returned HTTP status {status}")),
     });
-    parsed.map_err(|why| format!("{url}: {why}"))
+    parsed.map_err(|why| why.about(url))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@
 use super::messages::{AccessClaims, Claims};
 use super::scopes::unconfirmed;
 use coreline_config::OidcSettings;
+use coreline_formats::{Error, failure};
 use coreline_security::Groups;
 use coreline_security::roles::{CLAIM, GROUPS_MAX, Roles};
 use serde_json::Value;
@@ -81,8 +82,8 @@ impl Evidence<'_> {
     }
 
     /// Returns the user, or what to tell one who is turned away.
-    pub(super) fn user(&self) -> Result<User, String> {
-        let (groups, warning) = self.groups().map_err(|why| format!("the user's groups cannot be read: {why}"))?;
+    pub(super) fn user(&self) -> Result<User, Error> {
+        let (groups, warning) = self.groups().map_err(|why| why.about("the user's groups cannot be read"))?;
         Ok(User { name: self.name()?, groups, warning })
     }
 
@@ -91,7 +92,7 @@ impl Evidence<'_> {
         Some(format!("the UserInfo endpoint cannot be used ({why})"))
     }
 
-    fn name(&self) -> Result<String, String> {
+    fn name(&self) -> Result<String, Error> {
         let claim = &self.settings.user_claim;
         // Names that look alike in ACLs and logs must not be different users.
         let is_plain = |name: &&str| {
@@ -99,7 +100,7 @@ impl Evidence<'_> {
         };
         let Some(name) = self.claim(claim).and_then(Value::as_str).filter(is_plain) else {
             let refusal = self.refusal().map(|refusal| format!(", and {refusal}")).unwrap_or_default();
-            return Err(format!(
+            return Err(failure!(
                 "expected a name of at most {NAME_BYTES_MAX} bytes, without control characters or surrounding spaces, in \
                  the claim {claim}{refusal}: check coreline.http.oidc.user.claim and coreline.http.oidc.scopes"
             ));
@@ -109,12 +110,12 @@ impl Evidence<'_> {
         let flag = self.claim("email_verified").or_else(|| self.verified_access_token()?.get("email_verified"));
         match flag.map(is_true) {
             Some(false) if claim == "email" => {
-                Err("the identity provider has not verified the user's email address".to_owned())
+                Err("the identity provider has not verified the user's email address".into())
             }
             // The user may have asked the provider to leave it out.
             None if claim == "email" => {
                 let refusal = self.refusal().map(|refusal| format!(", and {refusal}")).unwrap_or_default();
-                Err(format!(
+                Err(failure!(
                     "the identity provider has sent no claim email_verified{refusal}: check coreline.http.oidc.scopes, or \
                      choose another coreline.http.oidc.user.claim"
                 ))
@@ -124,7 +125,7 @@ impl Evidence<'_> {
     }
 
     /// Returns the groups, and a warning.
-    fn groups(&self) -> Result<(Groups, Option<String>), String> {
+    fn groups(&self) -> Result<(Groups, Option<String>), Error> {
         if !self.uses_groups() {
             return Ok((Groups::unknown(), None));
         }
@@ -138,7 +139,7 @@ impl Evidence<'_> {
         let claim = self.roles.claim();
         let groups = sources.iter().flat_map(Groups::names).collect::<Groups>().with_claim(Some(claim));
         if groups.names().len() > GROUPS_MAX {
-            return Err(format!("the user has {} groups; the limit is {GROUPS_MAX}", groups.names().len()));
+            return Err(failure!("the user has {} groups; the limit is {GROUPS_MAX}", groups.names().len()));
         }
         let missing = sources.iter().all(Groups::are_unknown).then(|| format!("has sent no claim {claim}"));
         let Some(doubt) = doubt.or_else(|| self.foreign_groups(&groups)).or(missing) else { return Ok((groups, None)) };
@@ -252,7 +253,7 @@ mod tests {
             (json!({"id": {"groups": [7]}}), "groups cannot be read"),
             (json!({"has_flag": false, "info": 403, "access": {"email_verified": false}}), "not verified"),
         ] {
-            let outcome = with(&login, |evidence| evidence.user()).map_or_else(|why| why, |user| user.name);
+            let outcome = with(&login, |evidence| evidence.user()).map_or_else(Error::into_message, |user| user.name);
             assert!(outcome.contains(expected), "{login}: {outcome}");
         }
     }

@@ -153,11 +153,11 @@ impl Topic for Node {
         self.sleep(Duration::from_millis(part)).await;
     }
 
-    async fn begin(&self) -> Result<Epoch, Trouble> {
+    async fn begin(&self) -> Result<Epoch, Error> {
         pending!();
         if self.now() < self.world.borrow().coordinator_from {
             self.sleep(Duration::from_secs(10)).await;
-            return Err(Trouble::Passing("no response".to_owned()));
+            return Err(Error::transient("no response"));
         }
         let epoch = self.world.borrow_mut().give_epoch();
         let late = if self.fails(12) { self.below(12_000) } else { 0 };
