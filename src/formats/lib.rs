@@ -1,6 +1,7 @@
 //! The vocabulary of all other crates: ids, errors, and the formats of Kafka's protocol and of the log. Nothing here
 //! has I/O, a clock or randomness.
 
+pub mod cold;
 pub mod cow_map;
 pub mod error;
 pub mod error_code;

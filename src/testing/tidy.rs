@@ -61,6 +61,7 @@ const EDGES_WITHOUT_IO: &[(&str, Edges)] = &[
             ("id_map", &["ids"]),
             ("error_code", &[]),
             ("error", &["error_code"]),
+            ("cold", &[]),
             ("cow_map", &[]),
             ("pattern", &[]),
             ("protobuf_wire", &[]),
