@@ -1,28 +1,30 @@
 //! `coreline status`: whether the cluster works. It prints what an operator asks first: do all controllers and brokers
 //! answer, are all partitions available and their replicas in sync, which groups lag, and how full are the disks.
+//! [`coreline_client::findings`] decides what is wrong.
 
 use super::CommonArgs;
 use super::balance::output;
 use super::rack::report::RackReport;
 use super::terminal::{Colour, Progress, has_colours, paint};
 use crate::table::joined;
-use coreline_client::advice::{FOR_SINGLE_REPLICA, can_replicate};
+use coreline_client::advice::can_replicate;
 use coreline_client::balance::Balancer;
 use coreline_client::core_advice::CoreAdvice;
+use coreline_client::findings::{self, Finding, Kind, Severity, Subject};
+use coreline_client::grouped;
 use coreline_client::groups::TopicPartition;
 use coreline_client::in_words::{counted, printable};
 use coreline_client::last_backup::LastBackup;
-use coreline_client::lateness::{self, FOR_RETENTION, Lag, retention_warnings};
-use coreline_client::manual_sections;
-use coreline_client::missing_replicas::MissingReplicas;
+use coreline_client::lateness::{self, Lag};
 use coreline_client::policy_violations::PolicyViolations;
 use coreline_client::production::Checklist;
 use coreline_client::quorum::progress_in_words;
-use coreline_client::status::{Broker, Directory, LaggingGroup, Status, Unavailable};
+use coreline_client::status::{Broker, Directory, LaggingGroup, Status};
 use coreline_cluster::controller::object_store::production_of;
 use coreline_formats::Error;
 use coreline_formats::protocol::balance::{DescribeBalanceResponse, Scope};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -53,16 +55,16 @@ pub(crate) struct StatusArgs {
 /// Runs the command. The exit code is 0 if the cluster works.
 pub(crate) fn run(args: &StatusArgs) -> ExitCode {
     crate::finish(match gather(args) {
-        Ok(status) => {
+        Ok(mut status) => {
             let racks = match racks(args, &status) {
                 Ok(racks) => racks,
                 Err(why) => return crate::finish(Err(why)),
             };
             let report = racks.as_ref().and_then(|racks| racks.as_ref().ok());
-            let has_racks = report.is_none_or(RackReport::is_healthy);
-            let is_healthy = status.is_healthy() && has_racks;
-            let mut sections = manual_sections::for_status(&status);
-            sections.extend((!has_racks).then_some("racks.md"));
+            status.has_too_few_racks = report.is_some_and(|report| !report.is_healthy());
+            let found = findings::of(&status);
+            let is_healthy = findings::is_healthy(&found);
+            let mut sections = findings::manual_sections(&found);
             let production = match args.production.then(|| args.common.access(TIMEOUT)).transpose() {
                 Ok(access) => access.map(|access| Checklist::gather(&status, &access)),
                 Err(why) => return crate::finish(Err(why)),
@@ -83,7 +85,6 @@ pub(crate) fn run(args: &StatusArgs) -> ExitCode {
                 all["backup"] = backup.as_ref().map(LastBackup::to_json).into();
                 all["balance"] = balance.as_ref().map(output::to_json).into();
                 all["core_advice"] = advice.to_json();
-                all["healthy"] = is_healthy.into();
                 all["manual"] = sections.into();
                 all["policies"] = policies.to_json();
                 all["production"] = production.as_ref().map(Checklist::to_json).into();
@@ -151,27 +152,52 @@ fn balance(args: &StatusArgs, status: &Status) -> Option<DescribeBalanceResponse
     Balancer::connect(&args.common.access(TIMEOUT).ok()?).ok()?.describe(Scope::Automatic, -1, Duration::ZERO).ok()
 }
 
+/// Returns the brokers whose replicas are out of sync, by partition.
+fn out_of_sync<'a>(found: &[Finding<'a>]) -> BTreeMap<&'a TopicPartition, Vec<i32>> {
+    grouped(found.iter().filter_map(|finding| match (finding.kind, finding.subject) {
+        (Kind::ReplicaOutOfSync, Subject::Replica { partition, broker }) => Some((partition, broker)),
+        _ => None,
+    }))
+}
+
 pub(super) fn to_json(status: &Status) -> Value {
+    let found = findings::of(status);
+    let mut offline = Vec::new();
+    let mut stuck = Vec::new();
+    let mut warnings = Vec::new();
+    let mut errors = BTreeMap::<i32, &str>::new();
+    for finding in &found {
+        let sentence: &str = &finding.sentence;
+        match (finding.kind, finding.subject) {
+            (Kind::OfflinePartition { .. }, Subject::Partition((topic, index))) => {
+                let advice: &str = &finding.next_step;
+                offline.push(json!({ "topic": topic, "partition": index, "error": sentence, "advice": advice }));
+            }
+            (Kind::StuckJob { kind }, Subject::Broker(id)) => {
+                stuck.push(json!({ "broker": id, "kind": kind, "message": sentence }));
+            }
+            (Kind::BrokerWarning { kind }, Subject::Broker(id)) => {
+                warnings.push(json!({ "broker": id, "kind": kind, "message": sentence }));
+            }
+            (_, Subject::Broker(id)) if finding.is_failure() => {
+                errors.insert(id, sentence);
+            }
+            _ => {}
+        }
+    }
     let directory = |d: &Directory| {
         let (free, total) = d.bytes.unzip();
         json!({ "path": d.path, "free_bytes": free, "total_bytes": total, "offline": d.is_offline })
     };
     let broker = |b: &Broker| {
         json!({ "id": b.id, "address": b.address, "rack": b.rack, "version": b.version, "io_backend": b.io_backend,
-            "error": b.problem, "fenced": b.is_fenced, "responds": b.responds,
+            "error": errors.get(&b.id), "fenced": b.is_fenced, "responds": b.responds,
             "directories": b.directories.iter().map(directory).collect::<Vec<_>>() })
     };
-    let unavailable = |Unavailable { partition: (topic, index), why, advice }: &Unavailable| json!({ "topic": topic, "partition": index, "error": why, "advice": advice });
-    let missing = |(at, late): (&TopicPartition, &Vec<i32>)| {
+    let missing = |(at, late): (&TopicPartition, Vec<i32>)| {
         let (topic, partition) = at;
         json!({ "topic": topic, "partition": partition, "not_in_sync": late })
     };
-    let stuck = status.brokers.iter().flat_map(|broker| {
-        broker.stuck.iter().map(|job| json!({ "broker": broker.id, "kind": job.kind, "message": job.message }))
-    });
-    let warnings = status.brokers.iter().flat_map(|broker| {
-        broker.warnings.iter().map(|(kind, message)| json!({ "broker": broker.id, "kind": kind, "message": message }))
-    });
     let group = |g: &LaggingGroup| {
         let mut row = g.lateness.as_ref().map_or_else(|| json!({ "lag": g.lag }), lateness::to_json);
         (row["group"], row["state"]) = (g.name.as_str().into(), g.state.as_str().into());
@@ -186,7 +212,7 @@ pub(super) fn to_json(status: &Status) -> Value {
     let controllers = status.controllers.as_ref().map(Result::as_ref);
     json!({
         "reachable": true,
-        "healthy": status.is_healthy(),
+        "healthy": findings::is_healthy(&found),
         "cluster_id": status.cluster_id,
         "rehearsal_of": production_of(&status.cluster_id),
         "controllers": controllers.and_then(Result::ok).map(super::quorum::to_json),
@@ -194,10 +220,10 @@ pub(super) fn to_json(status: &Status) -> Value {
         "brokers": status.brokers.iter().map(broker).collect::<Vec<_>>(),
         "topics": status.topics,
         "partitions": status.partitions,
-        "offline_partitions": status.unavailable.iter().map(unavailable).collect::<Vec<_>>(),
-        "under_replicated_partitions": status.missing.iter().map(missing).collect::<Vec<_>>(),
-        "stuck_jobs": stuck.collect::<Vec<_>>(),
-        "warnings": warnings.collect::<Vec<_>>(),
+        "offline_partitions": offline,
+        "under_replicated_partitions": out_of_sync(&found).into_iter().map(missing).collect::<Vec<_>>(),
+        "stuck_jobs": stuck,
+        "warnings": warnings,
         "reassigning_partitions": status.reassigning,
         "single_replica_topics": status.single_replica,
         "groups": groups.map(|(count, _)| count),
@@ -208,107 +234,104 @@ pub(super) fn to_json(status: &Status) -> Value {
 }
 
 fn to_text(status: &Status, colours: bool) -> String {
-    let good = |text: &str| paint(text, Colour::Green, colours);
-    let bad = |text: &str| paint(text, Colour::Red, colours);
+    let found = findings::of(status);
     let mut out = format!("cluster     {}\n", status.cluster_id);
-    if let Some(production) = production_of(&status.cluster_id) {
-        let what =
-            format!("of cluster {production}: it only reads the object store, takes no backups and runs no mirrors");
-        let _ = writeln!(out, "rehearsal   {}", paint(&what, Colour::Yellow, colours));
+    if let Some(rehearsal) = of_kind(&found, Kind::Rehearsal) {
+        let _ = writeln!(out, "rehearsal   {}", painted(rehearsal, colours));
     }
-    match &status.controllers {
-        None => {}
-        Some(Err(why)) => drop(writeln!(out, "controllers {}", bad(why.message()))),
-        Some(Ok(quorum)) => {
-            let leader = quorum.leading().map(|leader| good(&format!("node {} is active", leader.id)));
-            let _ = writeln!(out, "controllers {}", leader.unwrap_or_else(|| bad("no active controller")));
-            for voter in quorum.voters.iter().filter(|voter| voter.id != quorum.leader) {
-                let progress = progress_in_words(quorum, voter);
-                let progress = if quorum.is_silent(voter) { bad(&progress) } else { progress };
-                let _ = writeln!(out, "            node {}: {progress}", voter.id);
-            }
-            if let Some(warning) = status.two_voters_in_words() {
-                let _ = writeln!(out, "            {}", paint(warning, Colour::Yellow, colours));
-            }
-        }
-    }
+    print_controllers(&mut out, status, &found, colours);
     for broker in &status.brokers {
-        let version = broker.version.as_ref().map(|version| format!(", version {version}")).unwrap_or_default();
-        let io = broker.io_backend.as_ref().map(|backend| format!(", I/O backend {backend}")).unwrap_or_default();
-        let label = format!("broker {}", broker.id);
-        let _ = writeln!(out, "{label:<11} {}{version}{io}", broker.address);
-        for directory in &broker.directories {
-            let gib = |bytes: i64| bytes as f64 / f64::from(1 << 30);
-            let room = directory.bytes.map(|(free, all)| format!(": {:.1} of {:.1} GiB free", gib(free), gib(all)));
-            let room = room.or_else(|| directory.is_offline.then(|| format!(": {}", bad("offline"))));
-            let _ = writeln!(out, "            {}{}", directory.path, room.unwrap_or_default());
-        }
-        for warning in status.lag_in_words(broker.id).iter().chain(broker.warnings.iter().map(|(_, message)| message)) {
-            let _ = writeln!(out, "            {}", paint(warning, Colour::Yellow, colours));
-        }
-        for problem in broker.problem.iter().chain(broker.stuck.iter().map(|job| &job.message)) {
-            let _ = writeln!(out, "            {}", bad(problem));
-        }
+        print_broker(&mut out, broker, &found, colours);
     }
-    let offline = status.unavailable.len();
-    let state = if offline == 0 { good("all are available") } else { bad(&format!("{offline} offline")) };
-    let _ = writeln!(out, "partitions  {} in {}; {state}", status.partitions, counted(status.topics, "topic"));
-    print_unavailable(&mut out, &status.unavailable);
-    print_missing(&mut out, &status.missing, colours);
-    if let Some(partitions) = status.reassigning_in_words() {
-        let _ = writeln!(out, "reassigning {partitions}");
+    print_partitions(&mut out, status, &found, colours);
+    print_out_of_sync(&mut out, &found, colours);
+    if let Some(reassigning) = of_kind(&found, Kind::Reassigning) {
+        let _ = writeln!(out, "reassigning {}", painted(reassigning, colours));
     }
-    print_single_replica(&mut out, &status.single_replica, colours);
-    match &status.groups {
-        Err(why) => drop(writeln!(out, "groups      unknown: {}", printable(why.message()))),
-        Ok((count, lagging)) => {
-            let state = match lagging.len() {
-                0 => good("none lagging"),
-                some => paint(&format!("{some} lagging"), Colour::Yellow, colours),
-            };
-            let _ = writeln!(out, "groups      {count}; {state}");
-            for group in lagging.iter().take(NAMED_MAX) {
-                let late =
-                    group.lateness.as_ref().map(|lag| format!(", {}", lateness::in_words(lag))).unwrap_or_default();
-                let _ = writeln!(
-                    out,
-                    "            {}: {} behind ({}){late}",
-                    printable(&group.name),
-                    counted(group.lag, "record"),
-                    group.state
-                );
-            }
-            print_rest(&mut out, lagging.len());
-        }
+    print_single_replica(&mut out, &found, colours);
+    if let Some(unknown) = of_kind(&found, Kind::LagUnknown) {
+        let _ = writeln!(out, "groups      unknown: {}", painted(unknown, colours));
     }
-    print_overtaken(&mut out, &status.overtaken, colours);
+    if let Ok((count, lagging)) = &status.groups {
+        print_groups(&mut out, *count, lagging, colours);
+    }
+    print_retention(&mut out, &found, colours);
     out
 }
 
-/// Names the groups that retention is about to overtake, or has overtaken.
-fn print_overtaken(out: &mut String, overtaken: &[Lag], colours: bool) {
-    for (at, warning) in overtaken.iter().take(NAMED_MAX).flat_map(retention_warnings).enumerate() {
-        let _ =
-            writeln!(out, "{:<12}{}", if at == 0 { "retention" } else { "" }, paint(&warning, Colour::Yellow, colours));
-    }
-    print_rest(out, overtaken.len());
-    if !overtaken.is_empty() {
-        let _ = writeln!(out, "              {FOR_RETENTION}");
+/// Returns the first finding of a kind.
+fn of_kind<'a>(found: &'a [Finding<'a>], kind: Kind<'a>) -> Option<&'a Finding<'a>> {
+    found.iter().find(|finding| finding.kind == kind)
+}
+
+/// Returns the sentence of a finding in the colour of its severity.
+fn painted(finding: &Finding<'_>, colours: bool) -> String {
+    match finding.severity {
+        Severity::Failure => paint(&finding.sentence, Colour::Red, colours),
+        Severity::Warning => paint(&finding.sentence, Colour::Yellow, colours),
+        Severity::Note => printable(&finding.sentence),
     }
 }
 
-/// Names the partitions that are not available. Neighbours with the same advice share it.
-fn print_unavailable(out: &mut String, unavailable: &[Unavailable]) {
-    for alike in unavailable[..unavailable.len().min(NAMED_MAX)].chunk_by(|a, b| a.advice == b.advice) {
-        for Unavailable { partition: (topic, index), why, .. } in alike {
-            let _ = writeln!(out, "            {topic}-{index}: {why}");
+fn print_controllers(out: &mut String, status: &Status, found: &[Finding<'_>], colours: bool) {
+    let failure = found.iter().find(|finding| finding.subject == Subject::Quorum && finding.is_failure());
+    let state = match (failure, status.quorum()) {
+        (Some(failure), _) => painted(failure, colours),
+        (None, Some(quorum)) => paint(&format!("node {} is active", quorum.leader), Colour::Green, colours),
+        (None, None) => return,
+    };
+    let _ = writeln!(out, "controllers {state}");
+    let Some(quorum) = status.quorum() else { return };
+    for voter in quorum.voters.iter().filter(|voter| voter.id != quorum.leader) {
+        let finding = found.iter().find(|finding| finding.subject == Subject::Controller(voter.id));
+        let progress = finding.map_or_else(|| progress_in_words(quorum, voter), |finding| painted(finding, colours));
+        let _ = writeln!(out, "            node {}: {progress}", voter.id);
+    }
+    if let Some(warning) = of_kind(found, Kind::TwoVoters) {
+        let _ = writeln!(out, "            {}", painted(warning, colours));
+    }
+}
+
+fn print_broker(out: &mut String, broker: &Broker, found: &[Finding<'_>], colours: bool) {
+    let version = broker.version.as_ref().map(|version| format!(", version {version}")).unwrap_or_default();
+    let io = broker.io_backend.as_ref().map(|backend| format!(", I/O backend {backend}")).unwrap_or_default();
+    let label = format!("broker {}", broker.id);
+    let _ = writeln!(out, "{label:<11} {}{version}{io}", broker.address);
+    for directory in &broker.directories {
+        let gib = |bytes: i64| bytes as f64 / f64::from(1 << 30);
+        let room = directory.bytes.map(|(free, all)| format!(": {:.1} of {:.1} GiB free", gib(free), gib(all)));
+        let offline = || format!(": {}", paint("offline", Colour::Red, colours));
+        let room = room.or_else(|| directory.is_offline.then(offline));
+        let _ = writeln!(out, "            {}{}", directory.path, room.unwrap_or_default());
+    }
+    for finding in found.iter().filter(|finding| finding.subject == Subject::Broker(broker.id)) {
+        let _ = writeln!(out, "            {}", painted(finding, colours));
+    }
+}
+
+/// Counts the partitions, and names those that are offline. Neighbours with the same next step share it.
+fn print_partitions(out: &mut String, status: &Status, found: &[Finding<'_>], colours: bool) {
+    let offline: Vec<&Finding<'_>> =
+        found.iter().filter(|finding| matches!(finding.kind, Kind::OfflinePartition { .. })).collect();
+    let state = match offline.len() {
+        0 => paint("all are available", Colour::Green, colours),
+        some => paint(&format!("{some} offline"), Colour::Red, colours),
+    };
+    let _ = writeln!(out, "partitions  {} in {}; {state}", status.partitions, counted(status.topics, "topic"));
+    let named = &offline[..offline.len().min(NAMED_MAX)];
+    for alike in named.chunk_by(|a, b| a.next_step == b.next_step) {
+        for finding in alike {
+            if let Subject::Partition((topic, index)) = finding.subject {
+                let _ = writeln!(out, "            {topic}-{index}: {}", finding.sentence);
+            }
         }
-        if !alike[0].advice.is_empty() {
-            let _ = writeln!(out, "              {}", alike[0].advice);
+        if !alike[0].next_step.is_empty() {
+            let _ = writeln!(out, "              {}", alike[0].next_step);
         }
     }
-    print_rest(out, unavailable.len());
-    if unavailable.len() > NAMED_MAX {
+    print_rest(out, offline.len());
+    let election = Kind::OfflinePartition { names_election: true };
+    if offline.len() > NAMED_MAX && named.iter().any(|finding| finding.kind == election) {
         let _ = writeln!(
             out,
             "              To hold an election in all of them, write --all-topic-partitions instead of --topic and --partition."
@@ -316,28 +339,53 @@ fn print_unavailable(out: &mut String, unavailable: &[Unavailable]) {
     }
 }
 
-/// Names the topics with a single replica, if there are any.
-fn print_single_replica(out: &mut String, topics: &[String], colours: bool) {
-    if topics.is_empty() {
-        return;
+/// Names the replicas that are not in sync, if there are any.
+fn print_out_of_sync(out: &mut String, found: &[Finding<'_>], colours: bool) {
+    let Some(Finding { sentence, .. }) = of_kind(found, Kind::ReplicaOutOfSync) else { return };
+    let partitions = out_of_sync(found);
+    let state = format!("under-replicated partitions: {}", partitions.len());
+    let _ = writeln!(out, "replicas    {}", paint(&state, Colour::Yellow, colours));
+    for (at, brokers) in partitions.iter().take(NAMED_MAX) {
+        let _ = writeln!(out, "            {}-{}: {sentence} on broker {}", at.0, at.1, joined(brokers, ", "));
     }
-    let named = format!("topics with a single replica: {}", topics[..topics.len().min(NAMED_MAX)].join(", "));
-    let _ = writeln!(out, "redundancy  {}", paint(&named, Colour::Yellow, colours));
-    print_rest(out, topics.len());
-    let _ = writeln!(out, "              {FOR_SINGLE_REPLICA}");
+    print_rest(out, partitions.len());
 }
 
-/// Names the replicas that are not in sync, if there are any.
-fn print_missing(out: &mut String, missing: &MissingReplicas, colours: bool) {
-    if missing.is_empty() {
-        return;
+/// Names the topics with a single replica, if there are any.
+fn print_single_replica(out: &mut String, found: &[Finding<'_>], colours: bool) {
+    let Some(finding) = of_kind(found, Kind::SingleReplica) else { return };
+    let Subject::Topics(topics) = finding.subject else { return };
+    let named = format!("{}: {}", finding.sentence, topics[..topics.len().min(NAMED_MAX)].join(", "));
+    let _ = writeln!(out, "redundancy  {}", paint(&named, Colour::Yellow, colours));
+    print_rest(out, topics.len());
+    let _ = writeln!(out, "              {}", finding.next_step);
+}
+
+/// Counts the groups, and names those that lag.
+fn print_groups(out: &mut String, count: usize, lagging: &[LaggingGroup], colours: bool) {
+    let state = match lagging.len() {
+        0 => paint("none lagging", Colour::Green, colours),
+        some => paint(&format!("{some} lagging"), Colour::Yellow, colours),
+    };
+    let _ = writeln!(out, "groups      {count}; {state}");
+    for group in lagging.iter().take(NAMED_MAX) {
+        let late = group.lateness.as_ref().map(|lag| format!(", {}", lateness::in_words(lag))).unwrap_or_default();
+        let records = counted(group.lag, "record");
+        let _ = writeln!(out, "            {}: {records} behind ({}){late}", printable(&group.name), group.state);
     }
-    let state = format!("under-replicated partitions: {}", missing.len());
-    let _ = writeln!(out, "replicas    {}", paint(&state, Colour::Yellow, colours));
-    for ((topic, partition), replicas) in missing.iter().take(NAMED_MAX) {
-        let _ = writeln!(out, "            {topic}-{partition}: out of sync on broker {}", joined(replicas, ", "));
+    print_rest(out, lagging.len());
+}
+
+/// Names the groups that retention is about to overtake, or has overtaken. One that has both findings in a topic counts once.
+fn print_retention(out: &mut String, found: &[Finding<'_>], colours: bool) {
+    let all: Vec<&Finding<'_>> = found.iter().filter(|finding| finding.kind == Kind::Retention).collect();
+    let Some(first) = all.first() else { return };
+    let subscriptions: Vec<&[&Finding<'_>]> = all.chunk_by(|a, b| a.subject == b.subject).collect();
+    for (at, finding) in subscriptions.iter().take(NAMED_MAX).copied().flatten().enumerate() {
+        let _ = writeln!(out, "{:<12}{}", if at == 0 { "retention" } else { "" }, painted(finding, colours));
     }
-    print_rest(out, missing.len());
+    print_rest(out, subscriptions.len());
+    let _ = writeln!(out, "              {}", first.next_step);
 }
 
 fn print_rest(out: &mut String, count: usize) {
@@ -351,6 +399,11 @@ mod tests {
     use super::*;
     use coreline_client::quorum::samples::three;
     use coreline_client::status::samples::{healthy, unavailable};
+    use coreline_client::status::{Problem, StuckJob};
+
+    fn is_healthy(status: &Status) -> bool {
+        findings::is_healthy(&findings::of(status))
+    }
 
     #[test]
     fn a_healthy_cluster_has_a_short_status() {
@@ -365,7 +418,7 @@ mod tests {
             "groups      5; none lagging",
         ];
         assert_eq!(to_text(&healthy(), false).lines().collect::<Vec<_>>(), expected);
-        assert!(healthy().is_healthy() && to_json(&healthy())["healthy"] == true);
+        assert!(is_healthy(&healthy()) && to_json(&healthy())["healthy"] == true);
         assert_eq!(to_json(&healthy())["brokers"][0]["io_backend"], "io_uring");
         assert!(to_text(&healthy(), true).contains("\x1b[32mnone lagging"));
     }
@@ -386,8 +439,40 @@ mod tests {
         assert_eq!((&json["healthy"], &json["lagging_groups"][0]["lag"]), (&false.into(), &7.into()));
         assert_eq!(json["offline_partitions"].as_array().map(Vec::len), Some(12));
         let mut silent = healthy();
-        silent.brokers[0].problem = Some("no answer".into());
-        assert!(!silent.is_healthy() && to_text(&silent, false).contains("            no answer\n"));
+        silent.brokers[0].problem = Some(Problem::Fault("no answer".into()));
+        assert!(!is_healthy(&silent) && to_text(&silent, false).contains("            no answer\n"));
+        assert_eq!(to_json(&silent)["brokers"][0]["error"], "no answer");
+    }
+
+    #[test]
+    fn an_election_in_all_partitions_is_suggested_only_after_one_that_is_named() {
+        // The number of offline partitions, the one whose advice names an election, and whether all are suggested.
+        for (count, electing, expected) in
+            [(11, None, false), (11, Some(9), true), (11, Some(10), false), (10, Some(0), false)]
+        {
+            let mut sick = Status { unavailable: (0..count).map(|n| unavailable("t", n)).collect(), ..healthy() };
+            for offline in &mut sick.unavailable {
+                offline.advice.names_election = Some(offline.partition.1) == electing;
+            }
+            let text = to_text(&sick, false);
+            assert_eq!(text.contains("--all-topic-partitions"), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_group_with_both_warnings_about_retention_counts_once() {
+        let lag = |n: i32| Lag {
+            group: format!("g{n}"),
+            topic: "t".into(),
+            expired: 1,
+            retention_used: 1.0,
+            ..Lag::default()
+        };
+        let text = to_text(&Status { overtaken: (0..11).map(lag).collect(), ..healthy() }, false);
+        assert!(text.contains("\nretention   g0 has lost 1 unread record of t to retention"), "{text}");
+        let last =
+            "g9 may lose unread records of t to retention at any moment\n            and 1 more\n              Restart";
+        assert!(text.contains(last), "{text}");
     }
 
     #[test]
@@ -409,10 +494,8 @@ mod tests {
     #[test]
     fn a_stuck_job_is_a_problem() {
         let mut status = healthy();
-        status.brokers[0]
-            .stuck
-            .push(coreline_client::status::StuckJob { kind: "backup".into(), message: "WHY".into() });
-        assert!(!status.is_healthy() && to_text(&status, false).contains(" GiB free\n            WHY\n"));
+        status.brokers[0].stuck.push(StuckJob { kind: "backup".into(), message: "WHY".into() });
+        assert!(!is_healthy(&status) && to_text(&status, false).contains(" GiB free\n            WHY\n"));
         assert_eq!(to_json(&status)["stuck_jobs"], json!([{ "broker": 1, "kind": "backup", "message": "WHY" }]));
     }
 
@@ -431,17 +514,17 @@ mod tests {
     fn a_missing_controller_is_a_problem() {
         let mut status = healthy();
         status.controllers = Some(Ok(three()));
-        assert!(!status.is_healthy() && to_text(&status, false).contains("            node 3: unreachable\n"));
+        assert!(!is_healthy(&status) && to_text(&status, false).contains("            node 3: unreachable\n"));
         assert_eq!(to_json(&status)["controllers"]["voters"][2]["answers"], false);
         let mut leaderless = three();
         leaderless.leader = -1;
         status.controllers = Some(Ok(leaderless));
-        assert!(!status.is_healthy() && to_text(&status, false).contains("controllers no active controller\n"));
+        assert!(!is_healthy(&status) && to_text(&status, false).contains("controllers no active controller\n"));
         status.controllers = Some(Err("no answer".into()));
-        assert!(!status.is_healthy() && to_text(&status, false).contains("controllers no answer\n"));
+        assert!(!is_healthy(&status) && to_text(&status, false).contains("controllers no answer\n"));
         assert_eq!(to_json(&status)["controllers_error"], "no answer");
         status.controllers = None;
-        assert!(status.is_healthy() && !to_text(&status, false).contains("controllers"));
+        assert!(is_healthy(&status) && !to_text(&status, false).contains("controllers"));
     }
 
     #[test]

@@ -15,7 +15,7 @@ const ADVICE: &str =
     "Each broker applies its own value. Unless a rolling change is in progress, give all brokers the same one.";
 const OVERRIDDEN: &str = "A stored value overrides these files. To change it, run `coreline setting set`.";
 /// Begins the problem of a broker that differs in security or backups.
-pub(crate) const DIFFERS: &str = "its settings for security or backups differ from those of other brokers";
+const DIFFERS: &str = "its settings for security or backups differ from those of other brokers";
 
 /// The result of the comparison.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

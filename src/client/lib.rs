@@ -28,7 +28,6 @@
 //! | `leaders` | find and call the leaders of partitions; the connections to all brokers |
 //! | `partition_lookups` | ask the leaders for offsets and sizes |
 //! | `removed_brokers` | explain why partitions have no leader |
-//! | `manual_sections` | name the sections of the manual that explain a status |
 //! | `missing_replicas` | find partitions whose replicas are not all in sync |
 //! | `record_reader` | read partitions without a group |
 //! | `fetched_records` | decode the records that a broker has sent |
@@ -36,7 +35,8 @@
 //! | `group_reader` | read partitions as a member of a group |
 //! | `slow_requests` | say what slow requests waited for |
 //! | `in_words` | durations and sizes as people read them |
-//! | `status` | find out whether the cluster works |
+//! | `status` | gather the state of the cluster |
+//! | `findings` | decide from that state what is wrong |
 //! | `policy_violations` | find the topics that violate a policy |
 //! | `production` | check the production checklist |
 //! | `each_node` | ask several nodes at once |
@@ -63,6 +63,7 @@ pub mod each_node;
 pub mod elections;
 pub mod features;
 pub mod fetched_records;
+pub mod findings;
 pub mod group_member;
 pub mod group_reader;
 pub mod groups;
@@ -71,7 +72,6 @@ pub mod last_backup;
 pub mod lateness;
 pub mod leaders;
 pub mod log_dirs;
-pub mod manual_sections;
 pub mod mirrors;
 pub mod missing_replicas;
 pub mod nodes;

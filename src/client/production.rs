@@ -3,6 +3,7 @@
 //! A point passes only on evidence: a broker that does not tell its settings fails the check.
 
 use super::each_node::{NodeClient, on_each};
+use super::findings;
 use super::settings::{Extra, Kind};
 use super::status::Status;
 use super::{Admin, ClusterAccess, check_code, grouped};
@@ -288,7 +289,8 @@ fn health(status: &Status, facts: &Facts) -> Vec<Finding> {
         .iter()
         .map(|why| finding(why, "coreline status --production  # as an administrator, when all brokers run"))
         .collect();
-    if !status.is_healthy() {
+    // `coreline status` reports the placement in racks apart from the checklist.
+    if findings::of(status).iter().any(|one| one.is_failure() && one.kind != findings::Kind::TooFewRacks) {
         found.push(finding("the cluster is not healthy", "coreline status  # names the cause and the next step"));
     }
     found

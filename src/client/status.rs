@@ -1,13 +1,14 @@
-//! Finds out whether a cluster works, for `coreline status` and the console: do all controllers and brokers answer, are all
-//! partitions available and their replicas in sync, which groups lag, and how full are the disks.
+//! Gathers the state of a cluster, for `coreline status` and the console: do all controllers and brokers answer, are all
+//! partitions available and their replicas in sync, which groups lag, and how full are the disks. [`crate::findings`] decides
+//! what that means.
 
-use super::advice::{self, can_replicate};
+use super::advice::{self, Advice, can_replicate};
 use super::differing_defaults::DifferingDefaults;
 use super::groups::{Groups, Listed, TopicPartition};
 use super::leaders::Leaders;
 use super::missing_replicas::MissingReplicas;
 use super::partition_survey::{Connections, Ends, Survey, Topics};
-use super::quorum::{Quorum, progress_in_words};
+use super::quorum::Quorum;
 use super::reassignments::Reassignments;
 use super::removed_brokers::RemovedBrokers;
 use super::topic_partitions::{PARTITIONS_MAX, describe_topics};
@@ -18,15 +19,13 @@ use coreline_config::Endpoint;
 use coreline_connection::{Client, ConnectOptions, Node};
 use coreline_formats::protocol::describe_health::{ProblemRow, SLOW_DISK, STUCK, WARNING};
 use coreline_formats::protocol::describe_node::DescribeNodeRequest;
+use coreline_formats::protocol::describe_racks::DescribeRacksRequest;
 use coreline_formats::{Error, failure};
 use kafka_protocol::messages::{DescribeClusterResponse, DescribeQuorumRequest};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-/// The metadata of a broker is reported as behind after this time. While topics change, that of all brokers is behind
-/// for a moment.
-const BEHIND_MS: i64 = 2000;
 /// How long a fenced broker may take for each step of a connection. Most are down, and their machines may not respond at all.
 const FENCED_TIMEOUT: Duration = Duration::from_secs(1);
 /// At most this many fenced brokers are contacted.
@@ -45,6 +44,30 @@ pub struct Directory {
     pub is_offline: bool,
 }
 
+/// The reason why a broker is not healthy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Problem {
+    /// It is unreachable or fenced, fails one of its health checks, or cannot use one of its directories.
+    Fault(String),
+    /// It has no rack, although other brokers do.
+    NoRack,
+    /// Its settings for security or backups differ from those of other brokers.
+    DifferingSettings(String),
+}
+
+impl Problem {
+    /// Returns what is wrong, and the next step.
+    pub(crate) fn message(&self) -> &str {
+        match self {
+            Self::Fault(message) | Self::DifferingSettings(message) => message,
+            Self::NoRack => {
+                "it has no broker.rack, although other brokers do, so its replicas count for no rack. Set \
+                 broker.rack in its configuration file, and restart it"
+            }
+        }
+    }
+}
+
 /// A broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Broker {
@@ -56,8 +79,8 @@ pub struct Broker {
     /// How the broker reads and writes files; `None` for brokers that are not Coreline's.
     pub io_backend: Option<String>,
     pub directories: Vec<Directory>,
-    /// The reason why the broker or one of its directories cannot be used.
-    pub problem: Option<String>,
+    /// Its worst problem.
+    pub problem: Option<Problem>,
     /// True if the controller has fenced the broker, so that clients are not sent to it.
     pub is_fenced: bool,
     /// True if its process accepts connections and responds.
@@ -82,8 +105,7 @@ pub struct StuckJob {
 pub struct Unavailable {
     pub partition: TopicPartition,
     pub why: String,
-    /// The next step, in whole sentences; empty if `why` has it.
-    pub advice: String,
+    pub advice: Advice,
 }
 
 /// A group with records after its committed offsets.
@@ -119,35 +141,15 @@ pub struct Status {
     pub overtaken: Vec<Lag>,
     /// The settings of the cluster in which brokers differ. A serious difference is also the problem of a broker.
     pub settings: DifferingDefaults,
+    /// True if the replicas of a partition are in fewer racks than `min.insync.racks`. [`Status::gather`] does not ask, because
+    /// that surveys all partitions, and `coreline status` needs the whole response: see [`Status::ask_about_racks`].
+    pub has_too_few_racks: bool,
 }
 
 impl Status {
-    /// Returns false if a broker or a controller does not answer, if a partition is not available, if a replica is not in
-    /// sync, if a job is stuck, or if brokers differ in their settings for security or backups.
-    pub fn is_healthy(&self) -> bool {
-        let has_brokers = self.brokers.iter().all(|broker| broker.problem.is_none() && broker.stuck.is_empty());
-        self.unavailable.is_empty() && self.missing.is_empty() && self.has_all_controllers() && has_brokers
-    }
-
-    pub(crate) fn has_all_controllers(&self) -> bool {
-        let has_all =
-            |quorum: &Quorum| quorum.leading().is_some() && !quorum.voters.iter().any(|voter| quorum.is_silent(voter));
-        self.controllers.as_ref().is_none_or(|found| found.as_ref().is_ok_and(has_all))
-    }
-
-    /// Returns the warning for a quorum of 2 voters, with the next step.
-    pub fn two_voters_in_words(&self) -> Option<&'static str> {
-        (self.controllers.as_ref()?.as_ref().ok()?.voters.len() == 2).then_some(
-            "2 voters tolerate no failure: the quorum stops if either is down. Add a third with `coreline quorum add`",
-        )
-    }
-
-    /// Returns how far the metadata of a broker is behind, if that lasts. Voters are listed with the controllers.
-    pub fn lag_in_words(&self, broker: i32) -> Option<String> {
-        let quorum = self.controllers.as_ref()?.as_ref().ok()?;
-        let follower = quorum.observers.iter().find(|node| node.id == broker && !quorum.is_silent(node))?;
-        let is_behind = quorum.lag_ms(follower).is_some_and(|ms| ms >= BEHIND_MS);
-        is_behind.then(|| format!("its metadata is {}", progress_in_words(quorum, follower)))
+    /// Returns the quorum, if a controller has described it.
+    pub fn quorum(&self) -> Option<&Quorum> {
+        self.controllers.as_ref()?.as_ref().ok()
     }
 
     /// Returns what a broker has said about itself; `None` if it is unknown, or the user may not see it.
@@ -155,10 +157,14 @@ impl Status {
         self.brokers.iter().find(|broker| broker.id == id)
     }
 
-    /// Returns how many partitions are being reassigned, in words that follow the verb; `None` if there are none.
-    pub fn reassigning_in_words(&self) -> Option<String> {
-        let plural = if self.reassigning == 1 { "" } else { "s" };
-        (self.reassigning > 0).then(|| format!("{} partition{plural}; new replicas are catching up", self.reassigning))
+    /// Sets [`Self::has_too_few_racks`] by asking a broker. It stays false if none tells.
+    pub fn ask_about_racks(&mut self, options: &ConnectOptions) {
+        let able = self.brokers.iter().filter(|broker| broker.version.is_some() && !broker.is_fenced);
+        // The metadata of a broker with a problem may be old.
+        let Some(broker) = able.min_by_key(|broker| broker.problem.is_some()) else { return };
+        let mut node = NodeClient::new(broker.id, broker.address.clone(), options.clone());
+        let response = node.call(&DescribeRacksRequest { named_max: 0 });
+        self.has_too_few_racks = response.is_ok_and(|racks| racks.in_too_few_racks.count > 0);
     }
 
     /// Asks the cluster, beginning with the first of `servers` that answers. `known` is from one image of the metadata. With
@@ -195,7 +201,7 @@ impl Status {
         }
         let settings = DifferingDefaults::gather(&brokers, options);
         for broker in brokers.iter_mut().filter(|broker| broker.problem.is_none()) {
-            broker.problem = settings.problem_of(broker.id);
+            broker.problem = settings.problem_of(broker.id).map(Problem::DifferingSettings);
         }
         // Only Coreline's brokers tell their version. Those that do not respond have taken their time already.
         let may_tell =
@@ -215,7 +221,7 @@ impl Status {
             let (error, topic) = (end.as_ref().err()?.to_string(), topics.get(&at.0)?);
             let replicas = usize::try_from(at.1).ok().and_then(|index| topic.replicas.get(index));
             let (why, advice) = match replicas.and_then(|replicas| removed.explain(replicas)) {
-                Some(why) => (why, String::new()),
+                Some(why) => (why, Advice { text: String::new(), names_election: true }),
                 None => (error, advice::for_offline(at, topic, eligible.get(at).map(Vec::as_slice), is_active)),
             };
             Some(Unavailable { partition: at.clone(), why, advice })
@@ -236,12 +242,10 @@ impl Status {
             groups,
             overtaken,
             settings,
+            has_too_few_racks: false,
         })
     }
 }
-
-pub(crate) const NO_RACK: &str = "it has no broker.rack, although other brokers do, so its replicas count for no rack. Set \
-    broker.rack in its configuration file, and restart it";
 
 /// Gives the brokers their racks. One that has none, while others have, has a problem.
 fn add_racks(brokers: &mut [Broker], described: &DescribeClusterResponse) {
@@ -250,7 +254,7 @@ fn add_racks(brokers: &mut [Broker], described: &DescribeClusterResponse) {
         let Some(known) = described.brokers.iter().find(|known| known.broker_id.0 == broker.id) else { continue };
         broker.rack = known.rack.as_ref().map(ToString::to_string);
         if has_racks && broker.rack.is_none() {
-            broker.problem.get_or_insert_with(|| NO_RACK.to_owned());
+            broker.problem.get_or_insert(Problem::NoRack);
         }
     }
 }
@@ -292,7 +296,7 @@ fn fenced_brokers(
                     .to_owned()
             }
         };
-        Broker { id, address, problem: Some(why), is_fenced: true, responds, ..Broker::default() }
+        Broker { id, address, problem: Some(Problem::Fault(why)), is_fenced: true, responds, ..Broker::default() }
     });
     fenced.collect()
 }
@@ -307,7 +311,7 @@ fn own_problems(node: &Node, options: &ConnectOptions, missing: &MissingReplicas
         } else if let Some(kind) = cause.strip_prefix(WARNING) {
             found.warnings.push((kind.to_owned(), message));
         } else if cause != SLOW_DISK || missing.values().any(|late| late.contains(&node.id)) {
-            found.problem.get_or_insert(message);
+            found.problem.get_or_insert(Problem::Fault(message));
         }
     }
     found
@@ -318,7 +322,7 @@ fn broker(node: &Node, options: &ConnectOptions, missing: &MissingReplicas) -> B
     let found = Broker { id: node.id, address: node.address.clone(), ..Broker::default() };
     let mut client = match Client::connect(&node.address, options) {
         Ok(client) => client,
-        Err(error) => return Broker { problem: Some(error.to_string()), ..found },
+        Err(error) => return Broker { problem: Some(Problem::Fault(error.to_string())), ..found },
     };
     let mut found = own_problems(node, options, missing);
     let own_problem = found.problem.take();
@@ -328,7 +332,7 @@ fn broker(node: &Node, options: &ConnectOptions, missing: &MissingReplicas) -> B
     let (version, io_backend) = described.map(|answer| (answer.version, answer.io_backend)).unzip();
     let found = Broker { version, io_backend, responds: true, ..found };
     match directories {
-        Err(error) => Broker { problem: own_problem.or(Some(error.to_string())), ..found },
+        Err(error) => Broker { problem: own_problem.or(Some(Problem::Fault(error.to_string()))), ..found },
         Ok(answer) => {
             let failed = answer.results.iter().find(|directory| directory.error_code != 0);
             let problem = failed.map(|d| format!("{}: {}", d.log_dir.as_str(), error_reason(d.error_code, None)));
@@ -337,7 +341,7 @@ fn broker(node: &Node, options: &ConnectOptions, missing: &MissingReplicas) -> B
                 bytes: (d.total_bytes > 0).then_some((d.usable_bytes, d.total_bytes)),
                 is_offline: d.error_code != 0,
             });
-            Broker { directories: directories.collect(), problem: own_problem.or(problem), ..found }
+            Broker { directories: directories.collect(), problem: own_problem.or(problem.map(Problem::Fault)), ..found }
         }
     }
 }
@@ -453,12 +457,14 @@ pub mod samples {
             groups,
             overtaken: Vec::new(),
             settings: DifferingDefaults::default(),
+            has_too_few_racks: false,
         }
     }
 
     /// Returns a partition that is not available for the reason `WHY`.
     pub fn unavailable(topic: &str, index: i32) -> Unavailable {
-        Unavailable { partition: (topic.to_owned(), index), why: "WHY".to_owned(), advice: "DO THIS".to_owned() }
+        let advice = Advice { text: "DO THIS".to_owned(), names_election: false };
+        Unavailable { partition: (topic.to_owned(), index), why: "WHY".to_owned(), advice }
     }
 }
 
@@ -506,7 +512,7 @@ mod tests {
             let described = DescribeClusterResponse::default().with_brokers(vec![broker(1, false), broker(id, true)]);
             let fenced = fenced_brokers(&described, Some(&three()), |_| responds);
             assert_eq!(fenced.iter().map(|broker| (broker.id, broker.responds)).collect::<Vec<_>>(), [(id, responds)]);
-            assert!(fenced[0].problem.as_deref().is_some_and(|why| why.contains(expected)), "{fenced:?}");
+            assert!(fenced[0].problem.as_ref().is_some_and(|why| why.message().contains(expected)), "{fenced:?}");
         }
     }
 }

@@ -159,7 +159,6 @@ fn status_and_console_fit_the_state_of_the_cluster() {
     run("kafka-reassign-partitions", &[&plan[..], &["--execute", "--throttle", "1000"]].concat());
     healthy_status(&first, "reassigning 1 partition");
     let page = overview(&first);
-    // Not "The cluster is healthy.": the console also warns if the disk of the test machine is nearly full.
     assert!(page.contains("Reassigning 1 partition; new replicas are catching up"), "{page}");
     let (_, metrics) = send(&first, "GET", "/metrics", "");
     for alerted in ["underreplicatedpartitions", "underminisrpartitioncount", "offlinepartitionscount"] {

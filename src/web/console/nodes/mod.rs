@@ -9,6 +9,7 @@ use crate::app::App;
 use crate::cluster_status::status_and_refresh;
 use crate::history::{CoreRates, History};
 use crate::request::Asked;
+use coreline_client::findings::{self, Finding, Subject};
 use coreline_client::quorum::{Quorum, progress_in_words};
 use coreline_client::status::{Broker, Status};
 use coreline_cluster::controller::{ClusterImage, Registration};
@@ -26,7 +27,8 @@ pub(super) async fn page(app: &Arc<App>, asked: &Asked, rest: &[&str]) -> Result
     let answered = app.status(&asked.user).await;
     let (status, refresh) = status_and_refresh(answered.as_ref());
     let history = app.history();
-    let nodes = Nodes { image: &image, status, history: &history };
+    let found = status.map(findings::of).unwrap_or_default();
+    let nodes = Nodes { image: &image, status, findings: &found, history: &history };
     let content = html! {
         @if let Some(Err(refusal)) = &answered {
             (notice(Mood::Bad, format!("Some information is unavailable: {refusal}")))
@@ -51,6 +53,7 @@ struct Nodes<'a> {
     image: &'a ClusterImage,
     /// `None` until the brokers have answered.
     status: Option<&'a Status>,
+    findings: &'a [Finding<'a>],
     history: &'a History,
 }
 
@@ -61,6 +64,10 @@ struct Node<'a> {
     registered: Option<&'a Registration>,
     /// What it has answered itself.
     told: Option<&'a Broker>,
+    /// The findings about it as a broker.
+    findings: Vec<&'a Finding<'a>>,
+    /// The finding about it as a controller.
+    as_controller: Option<&'a Finding<'a>>,
     quorum: Option<&'a Quorum>,
     is_active: bool,
     cores: &'a [CoreRates],
@@ -69,7 +76,7 @@ struct Node<'a> {
 
 impl<'a> Nodes<'a> {
     fn quorum(&self) -> Option<&'a Quorum> {
-        self.status?.controllers.as_ref()?.as_ref().ok()
+        self.status?.quorum()
     }
 
     /// Returns the ids of all brokers and controllers.
@@ -82,7 +89,9 @@ impl<'a> Nodes<'a> {
         Node {
             id,
             registered: self.image.brokers.get(&BrokerId(id)),
-            told: self.status.and_then(|status| status.brokers.iter().find(|broker| broker.id == id)),
+            told: self.status.and_then(|status| status.broker(id)),
+            findings: self.findings.iter().filter(|finding| finding.subject == Subject::Broker(id)).collect(),
+            as_controller: self.findings.iter().find(|finding| finding.subject == Subject::Controller(id)),
             quorum: self.quorum(),
             is_active: self.image.is_active(BrokerId(id)),
             cores: self.history.cores.get(&id).map(Vec::as_slice).unwrap_or_default(),
@@ -101,31 +110,27 @@ impl Node<'_> {
     }
 
     fn state(&self) -> Html {
-        let problem = self.told.and_then(|told| told.problem.as_deref());
+        let has_failed = self.findings.iter().any(|finding| finding.is_failure());
         html! {
-            @match (self.registered, problem) {
+            @match (self.registered, has_failed) {
                 (Some(_), _) if !self.is_active => (badge(Mood::Bad, "fenced")),
-                (_, Some(_)) => (badge(Mood::Bad, "unhealthy")),
-                (Some(_), None) => (badge(Mood::Good, "active")),
-                (None, None) => (self.metadata()),
+                (_, true) => (badge(Mood::Bad, "unhealthy")),
+                (Some(_), false) => (badge(Mood::Good, "active")),
+                (None, false) => (self.metadata()),
             }
         }
     }
 
     /// Says how far the node has followed the metadata.
     fn metadata(&self) -> Html {
-        let found = self.quorum.and_then(|quorum| {
-            let replica = quorum.voters.iter().chain(&quorum.observers).find(|replica| replica.id == self.id)?;
-            let mood = if quorum.is_silent(replica) { Mood::Bad } else { Mood::Plain };
-            Some((mood, progress_in_words(quorum, replica)))
-        });
-        html! {
-            @match found {
-                Some((Mood::Plain, progress)) => (progress),
-                Some((mood, progress)) => (badge(mood, progress)),
-                None => (nothing()),
-            }
+        if let Some(finding) = self.as_controller {
+            return badge(Mood::from(finding.severity), finding.sentence.to_string());
         }
+        let progress = self.quorum.and_then(|quorum| {
+            let replica = quorum.voters.iter().chain(&quorum.observers).find(|replica| replica.id == self.id)?;
+            Some(progress_in_words(quorum, replica))
+        });
+        progress.map_or_else(nothing, |progress| html! { (progress) })
     }
 
     fn free_disk(&self) -> Html {
@@ -224,6 +229,8 @@ fn strip(cores: &[CoreRates]) -> Html {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use coreline_client::quorum::samples::three;
+    use coreline_client::status::StuckJob;
     use coreline_client::status::samples::healthy;
     use coreline_cluster::controller::MetadataRecord;
 
@@ -243,7 +250,8 @@ mod tests {
     #[test]
     fn brokers_and_controllers_are_nodes() {
         let (image, status, history) = (two_brokers(), healthy(), History::default());
-        let nodes = Nodes { image: &image, status: Some(&status), history: &history };
+        let found = findings::of(&status);
+        let nodes = Nodes { image: &image, status: Some(&status), findings: &found, history: &history };
         assert_eq!(nodes.ids(), BTreeSet::from([1, 2, 4]));
         let row = |id| row(&nodes.node(id)).into_string();
         let first = row(1);
@@ -253,6 +261,19 @@ mod tests {
         assert!(row(2).contains("<td>controller</td>") && row(2).contains("3 changes"), "{}", row(2));
         let early = Nodes { status: None, ..nodes };
         assert_eq!(early.ids(), BTreeSet::from([1, 4]), "the brokers have not answered yet");
+    }
+
+    #[test]
+    fn the_state_of_a_node_follows_the_findings() {
+        let (image, history) = (two_brokers(), History::default());
+        let mut status = Status { controllers: Some(Ok(three())), ..healthy() };
+        status.brokers[0].stuck.push(StuckJob { kind: "backup".into(), message: "WHY".into() });
+        let found = findings::of(&status);
+        let nodes = Nodes { image: &image, status: Some(&status), findings: &found, history: &history };
+        for (id, mood, word) in [(1, Mood::Bad, "unhealthy"), (3, Mood::Bad, "unreachable"), (4, Mood::Good, "active")]
+        {
+            assert_eq!(nodes.node(id).state().into_string(), badge(mood, word).into_string());
+        }
     }
 
     #[test]

@@ -55,8 +55,7 @@ fn about(node: &Node<'_>) -> Html {
         }));
     }
     html! {
-        @if let Some(problem) = node.told.and_then(|told| told.problem.as_ref()) { (notice(Mood::Bad, problem)) }
-        @for job in node.told.iter().flat_map(|told| &told.stuck) { (notice(Mood::Bad, &job.message)) }
+        @for finding in &node.findings { (notice(Mood::from(finding.severity), finding.sentence.to_string())) }
         (facts(known))
     }
 }

@@ -1,6 +1,6 @@
 //! The first page: whether the cluster works, and what an operator asks next.
 
-mod findings;
+mod notices;
 
 use super::page_elements::{Mood, address, bytes, card, chart, chart_up_to, meter, notice, number, period, time};
 use super::topics::Troubles;
@@ -10,16 +10,16 @@ use crate::app::App;
 use crate::cluster_status::{Answered, status_and_refresh};
 use crate::history::{CoreRates, History};
 use crate::request::Asked;
+use coreline_client::findings::{self, Finding, Severity};
 use coreline_client::in_words::counted;
-use coreline_client::lateness::{FOR_RETENTION, known_age, retention_warnings};
-use coreline_client::manual_sections;
+use coreline_client::lateness::known_age;
 use coreline_client::status::{LaggingGroup, Status};
 use coreline_cluster::controller::ClusterImage;
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
-use findings::{Finding, findings, remarks};
 use maud::{Html, html};
+use notices::{Notice, notices};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -46,9 +46,11 @@ pub(super) async fn page(app: &Arc<App>, asked: &Asked) -> Result<Page, Refusal>
     let (status, refresh) = status_and_refresh(answered.as_ref());
     let groups =
         status.and_then(|status| status.groups.as_ref().ok()).map(|(all, behind)| (all, lagging(behind, &history)));
+    let found = status.map(findings::of).unwrap_or_default();
+    let sections = if app.manual.is_installed() { findings::manual_sections(&found) } else { Vec::new() };
     let content = html! {
-        (health(answered.as_ref(), sees_nodes.then_some(&*history)))
-        @for section in status.filter(|_| app.manual.is_installed()).into_iter().flat_map(manual_sections::for_status) {
+        (health(answered.as_ref(), &found, sees_nodes.then_some(&*history)))
+        @for section in sections {
             p.muted { "In the manual: " a href={ (crate::manual::PATH) (section) } { (section) } }
         }
         p.links {
@@ -78,35 +80,34 @@ pub(super) async fn page(app: &Arc<App>, asked: &Asked) -> Result<Page, Refusal>
     Ok(Page { title: "Overview".to_owned(), tab: Tab::Overview, above: None, content, refresh: Some(refresh) })
 }
 
-/// Says whether everything works, and otherwise what is wrong. `history` is there for who may see the nodes.
-fn health(answered: Option<&Answered>, history: Option<&History>) -> Html {
-    let status = match answered {
+/// Says whether the cluster is healthy, and what was `found`. `history` is there for who may see the nodes.
+fn health(answered: Option<&Answered>, found: &[Finding<'_>], history: Option<&History>) -> Html {
+    match answered {
         None => return notice(Mood::Plain, "Querying the brokers …"),
         Some(Err(refusal)) => return notice(Mood::Bad, format!("The state of the cluster is unknown: {refusal}")),
-        Some(Ok(status)) => status,
-    };
-    let mut found = findings(status, history.is_some());
-    found.extend(history.into_iter().flat_map(overworked_cores));
-    for lag in status.overtaken.iter().take(GROUPS_MAX) {
-        let page = address(&["console", "groups", "one"], &[("group", &lag.group)]);
-        let finding = |what| Finding::new(Mood::Doubtful, format!("Group {what}"), FOR_RETENTION, page.clone());
-        found.extend(retention_warnings(lag).into_iter().map(finding));
+        Some(Ok(_)) => {}
     }
+    let mut shown = notices(found, history.is_some());
+    shown.extend(history.into_iter().flat_map(overworked_cores));
     html! {
-        @if found.is_empty() { (notice(Mood::Good, "The cluster is healthy.")) }
-        @for Finding { mood, what, help, page } in found.iter().chain(&remarks(status)) {
-            (notice(*mood, html! { a href=(page) { (what) } @if !help.is_empty() { br; span.muted { (help) } } }))
+        @if findings::is_healthy(found) { (notice(Mood::Good, "The cluster is healthy.")) }
+        @for Notice { severity, what, help, page } in &shown {
+            (notice(Mood::from(*severity), html! {
+                @if let Some(page) = page { a href=(page) { (what) } } @else { (what) }
+                @if !help.is_empty() { br; span.muted { (help) } }
+            }))
         }
     }
 }
 
-fn overworked_cores(history: &History) -> impl Iterator<Item = Finding> {
+/// Points out cores with much work. Only the console's history knows that, and it has no effect on the cluster's health.
+fn overworked_cores(history: &History) -> impl Iterator<Item = Notice> {
     let overworked = history.busy.latest().filter(|(_, busy)| *busy > MUCH_WORK).take(CORES_MAX);
     overworked.map(|((broker, core), busy)| {
         let what = format!("Core {core} of broker {broker} is busy {:.0} % of the time", busy * 100.0);
         let help = "Its requests are queueing. Move some of its partitions to other cores: coreline partition move";
         let page = address(&["console", "nodes", &broker.to_string()], &[("core", &core.to_string())]);
-        Finding::new(Mood::Doubtful, what, help, page)
+        Notice { severity: Severity::Warning, what, help: help.to_owned(), page: Some(page) }
     })
 }
 
@@ -279,14 +280,18 @@ mod tests {
     fn health_is_one_sentence_or_a_list() {
         let said = |answered: Option<Answered>, busy: f64| {
             let history = history(busy);
-            health(answered.as_ref(), Some(&history)).into_string()
+            let found = status_and_refresh(answered.as_ref()).0.map(findings::of).unwrap_or_default();
+            health(answered.as_ref(), &found, Some(&history)).into_string()
         };
         assert!(said(None, 0.1).contains("Querying the brokers"));
         assert!(said(Some(Err(Refusal::wrong("a < b"))), 0.1).contains("unknown: a &lt; b"));
         assert!(said(Some(Ok(Arc::new(healthy()))), 0.1).contains("The cluster is healthy."));
         let hot = said(Some(Ok(Arc::new(healthy()))), 0.95);
         assert!(hot.contains("Core 3 of broker 1 is busy 95 %") && hot.contains("/console/nodes/1?core=3"), "{hot}");
-        assert!(!hot.contains("healthy"), "{hot}");
+        assert!(hot.contains("The cluster is healthy."), "as for `coreline status`: {hot}");
+        let late = Status { missing: [(("t".to_owned(), 0), vec![2])].into(), ..healthy() };
+        let late = said(Some(Ok(Arc::new(late))), 0.1);
+        assert!(late.contains("1 replica is out of sync") && !late.contains("healthy"), "{late}");
     }
 
     #[test]
