@@ -8,10 +8,9 @@ use crate::dry_run::DryRun;
 use crate::refusal::refusal;
 use coreline_client::acls::{Bindings, Entry, Resource, acls_of};
 use coreline_client::in_words::{not_found, printable};
-use coreline_client::{Admin, call_coreline, error_reason, is_coreline};
+use coreline_client::{Admin, error_reason, is_coreline};
 use coreline_connection::Client;
 use coreline_desired_state::access::dormant_denial;
-use coreline_formats::protocol::roles::DescribeRolesRequest;
 use coreline_formats::{Error, failure};
 use coreline_security::acl_binding::{PatternKind, ResourceKind};
 use coreline_security::{Acl, acl_mistakes};
@@ -156,14 +155,13 @@ fn check_denials(connect: impl Fn() -> Result<Client, Error>, added: &Bindings) 
     if !is_coreline(connect()?)? {
         return Ok(());
     }
-    let roles = call_coreline(&mut connect()?, &DescribeRolesRequest { role, user: String::new() })?;
-    let why = match roles.error_code {
-        0 if roles.is_enabled => return Ok(()),
-        0 => why,
-        code => format!(
-            "a denial for a group has no effect while groups are off, and that cannot be checked: {}",
-            error_reason(code, roles.error_message.as_deref())
-        ),
+    let why = match Admin::new(&mut connect()?).describe_roles(&role, "") {
+        Ok(roles) if roles.is_enabled => return Ok(()),
+        Ok(_) => why,
+        Err(refused) if refused.code().is_some() => {
+            format!("a denial for a group has no effect while groups are off, and that cannot be checked: {refused}")
+        }
+        Err(error) => return Err(error),
     };
     Err(refusal(&why, &["--accept-exposure"]).into())
 }

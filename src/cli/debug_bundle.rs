@@ -132,9 +132,7 @@ pub(crate) fn run(args: &DebugBundleArgs) -> Result<String, Error> {
     let for_status = if silent.is_empty() { access.options.clone() } else { impatient(&access.options) };
     let quorum = collect_cluster(&mut bundle, (&access, &for_status), &mut nodes);
     let broker_ids: Vec<i32> = nodes.iter().map(|node| node.id).collect();
-    for id in quorum.listeners.keys().filter(|id| !broker_ids.contains(id)) {
-        nodes.extend(quorum.address_of(*id).map(|address| NodeClient::new(*id, address, controller_options.clone())));
-    }
+    nodes.extend(quorum.dedicated_controllers(&nodes, &controller_options));
     silent.extend(silent_nodes(&mut nodes[broker_ids.len()..], &controller_options));
     let collected = on_each(&mut nodes, |node| match silent.get(&node.id) {
         Some(why) => Err(why.clone()),

@@ -6,7 +6,7 @@ use super::table::{lines, table};
 use coreline_client::features::{UPGRADE, downgrade, leave_out_missing, levels_of_release, once_each};
 use coreline_client::in_words::not_found;
 use coreline_client::release_versions::{level_name, parse_level};
-use coreline_client::{Admin, refused_with_reason};
+use coreline_client::{Admin, check_with_reason};
 use coreline_formats::{Error, failure};
 use kafka_protocol::messages::ApiVersionsResponse;
 use serde_json::{Value, json};
@@ -74,9 +74,7 @@ pub(crate) fn run(args: &FeatureArgs) -> Result<String, Error> {
         return Err(failure!("{}; 'coreline feature list' shows all features", not_found("feature", name)));
     }
     let response = Admin::new(&mut client).update_features(&wanted, kind, dry_run.mode())?;
-    if response.error_code != 0 {
-        return Err(refused_with_reason(response.error_code, response.error_message.as_deref()));
-    }
+    check_with_reason(response.error_code, response.error_message.as_deref())?;
     let changes = wanted.iter().map(|(name, to)| (name, known.get(name.as_str()).map_or(0, |[level, ..]| *level), *to));
     if as_json {
         let objects = changes.map(|(name, from, to)| json!({ "feature": name, "previous_level": from, "level": to }));

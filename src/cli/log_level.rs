@@ -6,7 +6,7 @@ use crate::dry_run::DryRun;
 use coreline_broker::diagnostics::{LOG_LEVELS, ROOT_LOGGER};
 use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_client::settings::{Kind, key_and_value};
-use coreline_client::{Admin, refused_with_reason};
+use coreline_client::{Admin, check_with_reason, refused_with_reason};
 use coreline_formats::Error;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -75,9 +75,7 @@ fn change_and_describe(node: &mut NodeClient, args: &LogLevelArgs) -> Result<Lev
         }
     }
     let found = Admin::new(client).describe_resource(Kind::BrokerLogger, &name)?;
-    if found.error_code != 0 {
-        return Err(refused_with_reason(found.error_code, found.error_message.as_deref()));
-    }
+    check_with_reason(found.error_code, found.error_message.as_deref())?;
     let mut levels: Levels = found.configs.iter().map(key_and_value).collect();
     if args.dry_run.is_on {
         // Only the broker knows the level to which a logger returns.

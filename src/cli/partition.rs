@@ -3,7 +3,7 @@
 use super::CommonArgs;
 use crate::dry_run::{DryRun, check_not_internal};
 use coreline_client::in_words::{not_found, not_hosted};
-use coreline_client::{call_coreline, refused_with_reason};
+use coreline_client::{call_coreline, check_with_reason};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::move_partition::{MovePartitionRequest, MovePartitionResponse};
 use coreline_formats::{Error, failure};
@@ -81,9 +81,7 @@ pub(crate) fn run(args: &PartitionArgs) -> Result<String, Error> {
     {
         return Err(failure!("{}: the broker has cores 0 to {}", not_found("core", to_core), found.cores - 1));
     }
-    if found.error_code != 0 {
-        return Err(refused_with_reason(found.error_code, found.error_message.as_deref()));
-    }
+    check_with_reason(found.error_code, found.error_message.as_deref())?;
     let mut verb = "is";
     if let Action::Move { ref topic, partition, to_core, dry_run: DryRun { is_on: true } } = args.action {
         check_not_internal(topic)?;

@@ -4,9 +4,8 @@ use super::table::{joined, table};
 use super::{CommonArgs, terminal};
 use crate::dry_run::DryRun;
 use coreline_client::in_words::{not_found, printable};
-use coreline_client::{call_coreline, grouped, refused_with_reason};
-use coreline_connection::Client;
-use coreline_formats::protocol::roles::{AlterRolesRequest, DescribeRolesRequest, DescribeRolesResponse, USERS_MAX};
+use coreline_client::{Admin, grouped};
+use coreline_formats::protocol::roles::{DescribeRolesResponse, USERS_MAX};
 use coreline_formats::{Error, failure};
 use coreline_security::roles::ENABLE;
 use serde_json::{Value, json};
@@ -76,17 +75,6 @@ fn parse_user(text: &str) -> Result<String, Error> {
     parse_name(text, "User:", "Group:")
 }
 
-fn checked(code: i16, message: Option<&str>) -> Result<(), Error> {
-    if code == 0 { Ok(()) } else { Err(refused_with_reason(code, message).reworded(printable)) }
-}
-
-/// An empty name stands for all.
-fn describe(client: &mut Client, role: &str, user: &str) -> Result<DescribeRolesResponse, Error> {
-    let response = call_coreline(client, &DescribeRolesRequest { role: role.to_owned(), user: user.to_owned() })?;
-    checked(response.error_code, response.error_message.as_deref())?;
-    Ok(response)
-}
-
 fn note_if_disabled(described: &DescribeRolesResponse) {
     if !described.is_enabled {
         terminal::note(format!("Roles have no effect until you run 'coreline setting set {ENABLE}=true'."));
@@ -99,17 +87,18 @@ fn note_if_disabled(described: &DescribeRolesResponse) {
 /// Returns a message for the user if an argument is invalid, or if the broker cannot be reached or returns an error.
 pub(crate) fn run(args: &RoleArgs) -> Result<String, Error> {
     let mut client = args.common.connect(TIMEOUT)?;
+    let mut admin = Admin::new(&mut client);
     let (role, named, dry_run) = match &args.action {
         Action::List { role, user } => {
             let [role, user] = [role, user].map(|name| name.as_deref().unwrap_or_default());
-            let described = describe(&mut client, role, user)?;
+            let described = admin.describe_roles(role, user)?;
             note_if_disabled(&described);
             return Ok(listed(described.members, args.common.json));
         }
         Action::Add(members) | Action::Remove(members) => (&members.role, Some(&members.users), members.dry_run),
         Action::Delete { role, dry_run } => (role, None, *dry_run),
     };
-    let (described, adds) = (describe(&mut client, role, "")?, matches!(args.action, Action::Add(_)));
+    let (described, adds) = (admin.describe_roles(role, "")?, matches!(args.action, Action::Add(_)));
     let members: Vec<String> = described.members.iter().map(|(_, user)| user.clone()).collect();
     let users = named.unwrap_or(&members);
     if !adds {
@@ -122,14 +111,7 @@ pub(crate) fn run(args: &RoleArgs) -> Result<String, Error> {
         }
     }
     for some in users.chunks(USERS_MAX) {
-        let request = AlterRolesRequest {
-            role: role.clone(),
-            users: some.to_vec(),
-            are_members: adds,
-            validate_only: dry_run.is_on,
-        };
-        let response = call_coreline(&mut client, &request)?;
-        checked(response.error_code, response.error_message.as_deref())?;
+        admin.alter_role(role, some, adds, dry_run.mode())?;
     }
     note_if_disabled(&described);
     if args.common.json {

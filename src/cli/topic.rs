@@ -18,7 +18,6 @@ use coreline_client::leaders::Leaders;
 use coreline_client::reassignments::Reassignments;
 use coreline_client::settings::{Kind, is_set_on_entity, key_and_value};
 use coreline_client::topic_changes::{END, Mode, check, delete_records, refusal};
-use coreline_client::topic_name;
 use coreline_client::topic_partitions::{PARTITIONS_MAX, describe_topics};
 use coreline_client::topic_use::Use;
 use coreline_client::{Admin, repeated};
@@ -31,9 +30,8 @@ use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
 use coreline_formats::log::schema_ids::is_registry_topic;
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-use kafka_protocol::messages::{BrokerId, DescribeTopicPartitionsRequest, MetadataRequest, MetadataResponse};
+use kafka_protocol::messages::{BrokerId, DescribeTopicPartitionsRequest, MetadataResponse};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -310,21 +308,15 @@ fn warn_of_single_replicas(client: &mut Client, created: &[CreatableTopicResult]
         return;
     }
     // The topics exist, so the command has succeeded even if this request fails.
-    let Ok(cluster) = client.call(&MetadataRequest::default().with_topics(Some(Vec::new()))) else { return };
-    if can_replicate(cluster.brokers.iter().map(|broker| (broker.node_id.0, broker.host.as_str()))) {
+    let Ok(brokers) = Admin::new(client).list_brokers() else { return };
+    if can_replicate(brokers.iter().map(|broker| (broker.node_id.0, broker.host.as_str()))) {
         let verb = if names.len() == 1 { "has" } else { "have" };
         note(format_args!("WARNING: {} {verb} a single replica. {FOR_SINGLE_REPLICA}", names.join(", ")));
     }
 }
 
-fn metadata_request(names: &[String]) -> MetadataRequest {
-    let wanted = |n: &String| MetadataRequestTopic::default().with_name(Some(topic_name(n)));
-    let topics = if names.is_empty() { None } else { Some(names.iter().map(wanted).collect()) };
-    MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false)
-}
-
 fn metadata(client: &mut Client, names: &[String]) -> Result<MetadataResponse, Error> {
-    let mut response = client.call(&metadata_request(names))?;
+    let mut response = Admin::new(client).describe_metadata((!names.is_empty()).then_some(names))?;
     response.topics.sort_by(|a, b| a.name.cmp(&b.name));
     response.topics.iter().try_for_each(|t| check(name_of(t), t.error_code, None))?;
     Ok(response)
@@ -547,7 +539,7 @@ fn delete(client: &mut Client, names: &[String], if_exists: bool, dry_run: DryRu
         return Err(refusal(name, ErrorCode::InvalidRequest.code(), Some(&"Duplicate topic name.".into())).into());
     }
     let results: Vec<_> = if dry_run.is_on {
-        let found = client.call(&metadata_request(names))?.topics;
+        let found = Admin::new(client).describe_metadata(Some(names))?.topics;
         names.iter().try_for_each(|name| check_unprotected(client, name))?;
         found.into_iter().map(|topic| (topic.name, topic.error_code, None)).collect()
     } else {

@@ -5,12 +5,12 @@ use super::table::{joined, table};
 use super::{CommonArgs, terminal};
 use crate::client_config::options_of_file;
 use crate::dry_run::DryRun;
-use coreline_client::each_node::{NodeClient, brokers, on_each};
+use coreline_client::each_node::{brokers, on_each};
 use coreline_client::in_words::{counted, not_found, printable};
 use coreline_client::quorum::Quorum;
 use coreline_client::users::{Credentials, PASSWORD_BYTES_MAX, chosen};
 use coreline_client::{Admin, check_code};
-use coreline_connection::{Client, ConnectOptions};
+use coreline_connection::Client;
 use coreline_formats::protocol::close_connections::{self, CloseConnectionsRequest};
 use coreline_formats::text::decode;
 use coreline_formats::{Error, failure};
@@ -145,17 +145,6 @@ pub(crate) fn run(args: &UserArgs) -> Result<String, Error> {
     Ok(format!("{done} user {} for {}.\n", printable(name), mechanisms.join(" and ")))
 }
 
-/// Returns the controllers that are not among the `brokers`.
-fn dedicated_controllers(
-    client: &mut Client,
-    brokers: &[NodeClient],
-    options: &ConnectOptions,
-) -> Result<Vec<NodeClient>, Error> {
-    let quorum = Quorum::describe_patiently(client)?;
-    let ids = quorum.listeners.keys().filter(|id| brokers.iter().all(|broker| broker.id != **id));
-    Ok(ids.filter_map(|id| Some(NodeClient::new(*id, quorum.address_of(*id)?, options.clone()))).collect())
-}
-
 /// Fails if a node cannot be asked, even a fenced one: it may still serve the user.
 fn disconnect(common: &CommonArgs, client: &mut Client, args: &DisconnectArgs) -> Result<String, Error> {
     const ADVICE: &str = "give the settings of the controller listener in --controller-config, or add --brokers-only";
@@ -166,7 +155,8 @@ fn disconnect(common: &CommonArgs, client: &mut Client, args: &DisconnectArgs) -
     let (broker_count, mut failures) = (nodes.len(), Vec::new());
     if !args.brokers_only {
         let own = args.controller_config.as_deref().map(|file| options_of_file(Some(file), TIMEOUT.into()));
-        match dedicated_controllers(client, &nodes, &own.transpose()?.unwrap_or(access.options)) {
+        let options = own.transpose()?.unwrap_or(access.options);
+        match Quorum::describe_patiently(client).map(|quorum| quorum.dedicated_controllers(&nodes, &options)) {
             Ok(controllers) => nodes.extend(controllers),
             Err(why) => failures.push(format!("the controllers are unknown: {why}")),
         }

@@ -4,6 +4,7 @@
 //! | module | requests |
 //! | --- | --- |
 //! | `nodes` | DescribeCluster, UnregisterBroker |
+//! | `topic_partitions` | Metadata |
 //! | `features` | ApiVersions, UpdateFeatures |
 //! | `settings` | DescribeConfigs, IncrementalAlterConfigs, ListConfigResources |
 //! | `topic_changes` | CreateTopics, CreatePartitions, DeleteTopics, DeleteRecords |
@@ -12,8 +13,10 @@
 //! | `log_dirs` | DescribeLogDirs, AlterReplicaLogDirs |
 //! | `acls`, `quotas`, `users`, `tokens` | those for ACLs, client quotas, SCRAM credentials and delegation tokens |
 //! | `quorum` | AddRaftVoter, RemoveRaftVoter |
+//! | `roles` | DescribeRoles, AlterRoles |
 //!
 //! Requests about groups and transactions must find their coordinator first: see `groups` and `transactions`.
+//! Most of Coreline's own requests are plain structs that need no builder: `call_coreline` and `each_node` send them.
 
 use coreline_connection::Client;
 

@@ -4,7 +4,7 @@ use super::in_words::not_found;
 use super::log_dirs::Destination;
 use super::settings::Kind;
 use super::topic_changes::Mode;
-use super::{Admin, error_reason, grouped, refused_with_reason};
+use super::{Admin, check_with_reason, error_reason, grouped};
 use coreline_cluster::disks::ALL_REPLICAS_TAG;
 use coreline_config::deletion::MIN_FREE_PERCENT;
 use coreline_config::{CORDONED_KEY, is_same_path};
@@ -100,9 +100,7 @@ impl Disks {
     /// Asks a broker. The cordons are read last, so whoever sees the moves of a cancelled drain end also sees its cordon gone.
     pub fn read(broker: i32, client: &mut Client) -> Result<Self, Error> {
         let response = Admin::new(client).describe_all_replicas()?;
-        if response.error_code != 0 {
-            return Err(refused_with_reason(response.error_code, None));
-        }
+        check_with_reason(response.error_code, None)?;
         let all = Admin::new(client).settings(Kind::Broker, &broker.to_string());
         let all = all.map_err(|why| Error::transient(why.into_message()))?;
         let setting = |key: &str| {

@@ -2,7 +2,7 @@
 
 use super::each_node::{NodeClient, on_each};
 use super::leaders::Leaders;
-use super::{RETRY, check_code, error_reason, refused_with_reason};
+use super::{RETRY, check_code, check_with_reason, error_reason};
 use coreline_connection::{Cause, Client, ClientResult, Cluster, ConnectOptions, CoordinatorKind, host_port, retry};
 use coreline_formats::Error;
 use kafka_protocol::protocol::Request;
@@ -114,7 +114,7 @@ impl CoordinatorClients {
         let results = on_each(&mut nodes, |node| {
             let attempt = || -> Result<Q::Response, Error> { Ok(node.client()?.call(request)?) };
             let response = retry(deadline, RETRY, attempt, |it| it.as_ref().is_ok_and(|it| is_retriable(code(it))))?;
-            if code(&response) == 0 { Ok(response) } else { Err(refused_with_reason(code(&response), None)) }
+            check_with_reason(code(&response), None).map(|()| response)
         });
         for (node, result) in nodes.into_iter().zip(results) {
             match result {

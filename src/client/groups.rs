@@ -2,9 +2,9 @@
 
 mod committed;
 pub mod dead_letters;
+mod descriptions;
 mod many;
 mod named;
-mod other_types;
 pub mod redrive;
 mod rows;
 pub mod share;
@@ -18,24 +18,20 @@ pub use rows::{Line, Row, lines, rows};
 use super::coordinators::{CoordinatorClients, Silent};
 use super::each_node::NodeClient;
 use super::lateness::{self, Lag};
-use super::{check_code, grouped, str_bytes, topic_name};
+use super::{Admin, check_code, grouped, str_bytes, topic_name};
 use committed::committed_offsets;
 use coreline_connection::{
-    Client, ClientResult, Cluster, Commit, ConnectOptions, CoordinatorKind, OffsetSpec, classic_assignment,
-    commit_errors, commit_request,
+    Client, ClientResult, Cluster, Commit, ConnectOptions, CoordinatorKind, OffsetSpec, commit_errors, commit_request,
 };
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::protocol::consumer_protocol::subscription_topics;
 use coreline_formats::protocol::usage::{self, UsageRequest};
 use coreline_formats::{Error, failure};
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use kafka_protocol::messages::{
-    ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest, OffsetCommitResponse,
-    OffsetDeleteRequest, consumer_group_describe_response, describe_groups_response,
+    DeleteGroupsRequest, ListGroupsRequest, ListGroupsResponse, OffsetCommitResponse, OffsetDeleteRequest,
 };
-use kafka_protocol::protocol::Request;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -122,6 +118,13 @@ fn listed(group: &ListedGroup) -> Listed {
     }
 }
 
+impl Admin<'_> {
+    /// Lists the groups that this broker coordinates.
+    pub fn list_groups(&mut self) -> ClientResult<ListGroupsResponse> {
+        self.client.call(&ListGroupsRequest::default())
+    }
+}
+
 impl Groups {
     /// Connects to the cluster: see [`CoordinatorClients::connect`].
     pub fn connect(servers: &str, options: impl Into<ConnectOptions>) -> Result<Self, Error> {
@@ -176,89 +179,10 @@ impl Groups {
     /// Returns a group as its coordinator lists it, because other brokers may be gone; `None` if there is none that the
     /// client may describe.
     pub fn find(&mut self, group: &str) -> Result<Option<Listed>, Error> {
-        let request = ListGroupsRequest::default();
-        let found = self.cluster.call_coordinator(group, |client| client.call(&request), |a| a.error_code)?;
+        let found =
+            self.cluster.call_coordinator(group, |client| Admin::new(client).list_groups(), |a| a.error_code)?;
         check_code(found.error_code, None)?;
         Ok(found.groups.iter().find(|g| g.group_id.0.as_str() == group).map(listed))
-    }
-
-    /// Describes a group of any type.
-    pub fn describe(&mut self, group: &str) -> Result<Description, Error> {
-        let kind = self.find(group)?.map(|found| found.kind);
-        self.describe_as(kind.as_deref().unwrap_or_default(), group)
-    }
-
-    /// Describes a group whose type is known from a list.
-    pub fn describe_as(&mut self, kind: &str, group: &str) -> Result<Description, Error> {
-        let described = match kind {
-            "Consumer" => self.describe_consumer(group)?,
-            "Streams" => self.describe_streams(group)?,
-            "Share" => self.describe_share_members(group)?,
-            _ => self.describe_classic(group)?,
-        };
-        Ok(Description { coordinator: self.cluster.coordinator(group)?, ..described })
-    }
-
-    fn describe_consumer(&mut self, group: &str) -> Result<Description, Error> {
-        let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id(group)]);
-        let code =
-            |r: &<ConsumerGroupDescribeRequest as Request>::Response| r.groups.first().map_or(0, |g| g.error_code);
-        let response = self.cluster.call_coordinator(group, |client| client.call(&request), code)?;
-        let found = the_group(response.groups, "ConsumerGroupDescribe")?;
-        check_code(found.error_code, found.error_message.as_ref())?;
-        let assignment = |a: &consumer_group_describe_response::Assignment| {
-            a.topic_partitions.iter().map(|t| (t.topic_name.0.to_string(), t.partitions.clone())).collect()
-        };
-        let member = |m: &consumer_group_describe_response::Member| Member {
-            id: m.member_id.to_string(),
-            instance: m.instance_id.as_ref().map(ToString::to_string),
-            client_id: m.client_id.to_string(),
-            host: m.client_host.to_string(),
-            epoch: Some(m.member_epoch),
-            subscription: m.subscribed_topic_names.iter().map(|name| name.0.as_str().into()).collect(),
-            assignment: assignment(&m.assignment),
-            target: Some(assignment(&m.target_assignment)),
-        };
-        Ok(Description {
-            group: group.to_owned(),
-            kind: "Consumer".to_owned(),
-            state: found.group_state.to_string(),
-            assignor: found.assignor_name.to_string(),
-            epochs: Some((found.group_epoch, found.assignment_epoch)),
-            members: found.members.iter().map(member).collect(),
-            coordinator: Default::default(),
-        })
-    }
-
-    fn describe_classic(&mut self, group: &str) -> Result<Description, Error> {
-        let request = DescribeGroupsRequest::default().with_groups(vec![group_id(group)]);
-        let code = |r: &<DescribeGroupsRequest as Request>::Response| r.groups.first().map_or(0, |g| g.error_code);
-        let response = self.cluster.call_coordinator(group, |client| client.call(&request), code)?;
-        let found = the_group(response.groups, "DescribeGroups")?;
-        check_code(found.error_code, found.error_message.as_ref())?;
-        let subscription = |metadata: &[u8]| {
-            let mut topics = BTreeSet::new();
-            subscription_topics(metadata, &mut topics).map(|()| topics).unwrap_or_default()
-        };
-        let member = |m: &describe_groups_response::DescribedGroupMember| Member {
-            id: m.member_id.to_string(),
-            instance: m.group_instance_id.as_ref().map(ToString::to_string),
-            client_id: m.client_id.to_string(),
-            host: m.client_host.to_string(),
-            epoch: None,
-            subscription: subscription(&m.member_metadata),
-            assignment: classic_assignment(&m.member_assignment),
-            target: None,
-        };
-        Ok(Description {
-            group: group.to_owned(),
-            kind: "Classic".to_owned(),
-            state: found.group_state.to_string(),
-            assignor: found.protocol_data.to_string(),
-            epochs: None,
-            members: found.members.iter().map(member).collect(),
-            coordinator: Default::default(),
-        })
     }
 
     /// Returns all committed offsets of a group.
@@ -294,18 +218,28 @@ impl Groups {
 
     /// Commits offsets for a group that has no members.
     pub fn commit(&mut self, group: &str, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), Error> {
-        let request =
-            commit_request(group, offsets.iter().map(|((topic, index), next)| (&**topic, *index, Commit::at(*next))));
-        let first = |response: &OffsetCommitResponse| commit_errors(response).next().map_or(0, |(_, _, code)| code);
-        let response = self.cluster.call_coordinator(group, |client| client.call(&request), first)?;
+        let commits = offsets.iter().map(|((topic, index), next)| (&**topic, *index, Commit::at(*next)));
+        let (code, response) = self.send_commits(group, commits)?;
         let (failed, all) = (Vec::from_iter(commit_errors(&response)), offsets.len());
-        check_code(first(&response), None).map_err(|why| match failed[..] {
+        check_code(code, None).map_err(|why| match failed[..] {
             [(topic, index, _), ..] if failed.len() < all => why.about(format_args!(
                 "{} of {all} offsets were committed, but not that of {topic}-{index}",
                 all - failed.len()
             )),
             _ => why,
         })
+    }
+
+    /// Sends one commit for a group that has no members. Returns the first error code of the response, and the response.
+    pub fn send_commits<'a>(
+        &mut self,
+        group: &str,
+        commits: impl IntoIterator<Item = (&'a str, i32, Commit<'a>)>,
+    ) -> Result<(i16, OffsetCommitResponse), Error> {
+        let request = commit_request(group, commits);
+        let first = |response: &OffsetCommitResponse| commit_errors(response).next().map_or(0, |(_, _, code)| code);
+        let response = self.cluster.call_coordinator(group, |client| client.call(&request), first)?;
+        Ok((first(&response), response))
     }
 
     /// Deletes a group and its offsets. The inner error is Kafka's error code.

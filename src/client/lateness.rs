@@ -3,7 +3,7 @@
 use super::each_node::{NodeClient, on_each};
 use super::groups::share::age_in_words;
 use super::in_words::{counted, printable};
-use super::{error_reason, refused_with_reason};
+use super::{check_with_reason, error_reason};
 use coreline_formats::Error;
 use coreline_formats::protocol::usage::{GROUPS, ITEMS_MAX, RETENTION_WARNED, UsageRequest, UsageResponse, VERSION};
 pub use coreline_formats::protocol::usage::{Lag, PartitionLag, Trend};
@@ -19,10 +19,7 @@ pub type GroupLags = BTreeMap<String, Vec<Lag>>;
 /// Sends a request about the use of topics.
 pub(crate) fn ask(node: &mut NodeClient, request: &UsageRequest) -> Result<UsageResponse, Error> {
     let response = node.call_version(request, VERSION)?;
-    match response.error_code {
-        0 => Ok(response),
-        code => Err(refused_with_reason(code, None)),
-    }
+    check_with_reason(response.error_code, None).map(|()| response)
 }
 
 /// Asks brokers for the lags of their groups in some topics, or in all. Also returns why groups may be missing.

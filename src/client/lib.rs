@@ -92,6 +92,7 @@ pub mod record_reader;
 pub mod record_sender;
 pub mod release_versions;
 pub mod removed_brokers;
+mod roles;
 pub mod running_groups;
 pub mod settings;
 pub mod slow_requests;
@@ -248,6 +249,11 @@ pub fn error_reason(code: i16, message: Option<&str>) -> String {
 /// Returns a refusal whose message is that of [`error_reason`].
 pub fn refused_with_reason(code: i16, message: Option<&str>) -> Error {
     Error::refused(code, error_reason(code, message))
+}
+
+/// Returns the error of a response or of a part of it, see [`error_reason`].
+pub fn check_with_reason(code: i16, message: Option<&str>) -> Result<(), Error> {
+    if code == 0 { Ok(()) } else { Err(refused_with_reason(code, message)) }
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Describes the metadata quorum and changes its voters, for `coreline quorum`, `coreline status` and
 //! `kafka-metadata-quorum`.
 
+use super::each_node::NodeClient;
 use super::nodes::Listing;
 use super::{Admin, RETRY, check_code, str_bytes, topic_name};
 use coreline_cluster::controller::NamedAddress;
@@ -126,6 +127,12 @@ impl Quorum {
     pub fn address_of(&self, node: i32) -> Option<String> {
         let first = self.listeners.get(&node)?.first()?;
         Some(Endpoint { host: first.host.clone(), port: first.port }.to_string())
+    }
+
+    /// Returns the controllers that are not among the `brokers`.
+    pub fn dedicated_controllers(&self, brokers: &[NodeClient], options: &ConnectOptions) -> Vec<NodeClient> {
+        let ids = self.listeners.keys().filter(|id| brokers.iter().all(|broker| broker.id != **id));
+        ids.filter_map(|id| Some(NodeClient::new(*id, self.address_of(*id)?, options.clone()))).collect()
     }
 }
 

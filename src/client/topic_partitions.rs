@@ -1,19 +1,41 @@
 //! The partitions of topics, with their eligible leader replicas (KIP-966).
 
 use super::leaders::Leaders;
-use super::topic_name;
-use coreline_connection::Client;
+use super::nodes::Allowed;
+use super::{Admin, topic_name};
+use coreline_connection::{Client, ClientResult, metadata_request};
 use coreline_formats::Error;
 use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use kafka_protocol::messages::describe_topic_partitions_response::{
     DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-use kafka_protocol::messages::{DescribeTopicPartitionsRequest, MetadataRequest};
+use kafka_protocol::messages::metadata_response::{
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+use kafka_protocol::messages::{DescribeTopicPartitionsRequest, MetadataResponse};
 
 /// The default for the largest number of partitions in one response.
 pub const PARTITIONS_MAX: i32 = 2000;
+
+impl Admin<'_> {
+    /// As [`Client::metadata`], with the whole response.
+    pub fn describe_metadata(&mut self, topics: Option<&[String]>) -> ClientResult<MetadataResponse> {
+        self.client.call(&metadata_request(topics, false))
+    }
+
+    /// Returns the brokers that serve clients, with their hosts and racks. It needs no permission.
+    pub fn list_brokers(&mut self) -> ClientResult<Vec<MetadataResponseBroker>> {
+        Ok(self.client.call(&metadata_request::<&str>(Some(&[]), true))?.brokers)
+    }
+
+    /// Returns Kafka's error code for a topic, and what the user may do with it.
+    pub fn allowed_on_topic(&mut self, topic: &str) -> Result<(i16, Allowed), Error> {
+        let request = metadata_request::<&str>(Some(&[topic]), false).with_include_topic_authorized_operations(true);
+        let response = self.client.call(&request)?;
+        let found = response.topics.first().ok_or("the Metadata response lacks the topic")?;
+        Ok((found.error_code, Allowed(found.topic_authorized_operations)))
+    }
+}
 
 /// Describes the partitions of topics, with at most `limit` partitions in each response.
 pub fn describe_topics(
@@ -67,8 +89,6 @@ pub fn names_with_prefix(leaders: &mut Leaders, prefix: &str) -> Result<Vec<Stri
 
 /// Describes topics as brokers of Kafka before 3.8 do, which have no eligible leader replicas.
 fn by_metadata(client: &mut Client, names: &[String]) -> Result<Vec<DescribeTopicPartitionsResponseTopic>, Error> {
-    let wanted = names.iter().map(|name| MetadataRequestTopic::default().with_name(Some(topic_name(name)))).collect();
-    let request = MetadataRequest::default().with_topics(Some(wanted)).with_allow_auto_topic_creation(false);
     let partition = |p: MetadataResponsePartition| {
         DescribeTopicPartitionsResponsePartition::default()
             .with_error_code(p.error_code)
@@ -87,7 +107,7 @@ fn by_metadata(client: &mut Client, names: &[String]) -> Result<Vec<DescribeTopi
             .with_is_internal(t.is_internal)
             .with_partitions(t.partitions.into_iter().map(partition).collect())
     };
-    let mut found: Vec<_> = client.call(&request)?.topics.into_iter().map(topic).collect();
+    let mut found: Vec<_> = Admin::new(client).describe_metadata(Some(names))?.topics.into_iter().map(topic).collect();
     found.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(found)
 }

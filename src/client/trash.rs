@@ -1,8 +1,9 @@
 //! Lists and changes the trash, for `coreline topic` and the console.
 
-use super::each_node::{brokers, on_each};
+use super::each_node::on_each;
 use super::in_words::{counted, printable};
 use super::settings::{Extra, Kind};
+use super::topic_use::active_brokers;
 use super::{Admin, ClusterAccess, call_coreline, error_reason};
 use coreline_config::deletion::TRASH_MS;
 use coreline_connection::Client;
@@ -27,8 +28,7 @@ pub fn contents(client: &mut Client) -> Result<Vec<TrashedTopic>, Error> {
 /// Says why one of these topics might not stay in the trash if it were deleted now. A fenced broker purges nothing.
 pub fn lack_of_room(access: &ClusterAccess, names: &[String]) -> Result<Option<String>, Error> {
     let request = ManageTrashRequest { action: CHECK_ROOM, names: names.to_vec(), ..ManageTrashRequest::default() };
-    let mut nodes = brokers(access, &[])?;
-    nodes.retain(|node| !node.is_fenced);
+    let mut nodes = active_brokers(access)?;
     let responses = on_each(&mut nodes, |node| node.call(&request));
     let (is_coreline, mut doubt) = (responses.iter().any(Result::is_ok), None);
     for (node, response) in nodes.iter().zip(responses) {

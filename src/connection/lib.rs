@@ -55,7 +55,7 @@ pub use fetch::{
 };
 pub use frames::{decode_response, read_frame};
 pub use member::{Assignment, Member, Membership, classic_assignment};
-pub use metadata::{Cluster, Node, Topic, host_port, topic_name};
+pub use metadata::{Cluster, Node, Topic, host_port, metadata_request, topic_name};
 pub use produce::{PRODUCE_VERSION, ProduceOptions, ProduceRefusal, StoredBatch, produce_request, produced};
 pub use retry::retry;
 pub use route::{Route, RoutedSocket};

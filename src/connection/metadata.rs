@@ -67,6 +67,13 @@ pub fn host_port(host: &str, port: i32) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
+/// Creates the request for some topics, or for all if `topics` is `None`. With `create`, the broker may create missing ones.
+pub fn metadata_request<S: AsRef<str>>(topics: Option<&[S]>, create: bool) -> MetadataRequest {
+    let topic = |name: &S| MetadataRequestTopic::default().with_name(Some(topic_name(name.as_ref())));
+    let topics = topics.map(|names| names.iter().map(topic).collect());
+    MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(create)
+}
+
 /// Returns the name of a topic, and what a response tells of it.
 fn topic(told: &MetadataResponseTopic) -> (String, Topic) {
     let count = told.partitions.len();
@@ -102,11 +109,7 @@ impl Client {
     }
 
     fn metadata_with(&mut self, topics: Option<&[&str]>, create: bool) -> ClientResult<Cluster> {
-        let wanted = topics.map(|names| {
-            names.iter().map(|name| MetadataRequestTopic::default().with_name(Some(topic_name(name)))).collect()
-        });
-        let request = MetadataRequest::default().with_topics(wanted).with_allow_auto_topic_creation(create);
-        let response = self.call(&request)?;
+        let response = self.call(&metadata_request(topics, create))?;
         let nodes =
             response.brokers.iter().map(|b| Node { id: b.node_id.0, address: host_port(&b.host, b.port) }).collect();
         let topics = response.topics.iter().map(topic).collect();

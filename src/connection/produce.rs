@@ -7,7 +7,9 @@ use coreline_formats::log::batch::{Compression, TRANSACTIONAL};
 use coreline_formats::log::new_records::{NewRecord, ProducerSequence, encode_with_attributes};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
-use kafka_protocol::messages::{ApiKey, InitProducerIdRequest, ProduceRequest, ProduceResponse, TransactionalId};
+use kafka_protocol::messages::{
+    ApiKey, EndTxnRequest, InitProducerIdRequest, ProduceRequest, ProduceResponse, TransactionalId,
+};
 use kafka_protocol::protocol::StrBytes;
 
 /// The last version that identifies topics by name, not by id. Older brokers get the highest version that they support.
@@ -109,6 +111,19 @@ impl Client {
     /// and a broker that adds their partitions to the transaction by itself, as Kafka does since 4.0.
     pub fn join_transaction(&mut self, id: &str) {
         self.transactional_id = Some(TransactionalId(StrBytes::from_string(id.to_owned())));
+    }
+
+    /// Commits or aborts the transaction that this client has joined. Returns Kafka's error code.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub fn end_transaction(&mut self, producer_id: i64, producer_epoch: i16, commits: bool) -> ClientResult<i16> {
+        let request = EndTxnRequest::default()
+            .with_transactional_id(self.transactional_id.take().unwrap_or_default())
+            .with_producer_id(producer_id.into())
+            .with_producer_epoch(producer_epoch)
+            .with_committed(commits);
+        Ok(self.call(&request)?.error_code)
     }
 
     /// Sends records to one partition as one batch. Returns the offset of the first record, or the reason why the

@@ -5,11 +5,10 @@ use crate::mirror::is_read_only;
 use coreline_client::acls::acl_of;
 use coreline_client::quotas::{CLIENT_ID, IP, QuotaFilter, USER};
 use coreline_client::settings::{Kind, is_set_on_entity};
-use coreline_client::{Admin, ClusterAccess, call_coreline, error_reason, mirrors, refused_with_reason};
+use coreline_client::{Admin, ClusterAccess, error_reason, mirrors};
 use coreline_connection::Client;
 use coreline_desired_state::state::{File, Members, Quotas, Settings, State, Topic, is_internal, is_secret};
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::protocol::roles::DescribeRolesRequest;
 use coreline_formats::{Error, failure};
 use coreline_security::Acl;
 use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
@@ -164,10 +163,7 @@ impl Cluster {
         if !self.is_coreline()? {
             return Ok(None);
         }
-        let response = call_coreline(&mut self.client, &DescribeRolesRequest::default())?;
-        if response.error_code != 0 {
-            return Err(refused_with_reason(response.error_code, response.error_message.as_deref()));
-        }
+        let response = Admin::new(&mut self.client).describe_roles("", "")?;
         self.are_groups_on = Some(response.is_enabled);
         let mut roles = Members::new();
         for (role, user) in response.members {

@@ -11,14 +11,14 @@ use coreline_client::acls::binding_of;
 use coreline_client::quotas::{CLIENT_ID, IP, QuotaChange, USER};
 use coreline_client::settings::{Alteration, Kind};
 use coreline_client::topic_changes::{Mode, NewPartitions, NewTopic};
-use coreline_client::{Admin, call_coreline, error_reason, grouped};
+use coreline_client::{Admin, error_reason, grouped};
 use coreline_config::retention::decides;
 use coreline_connection::Client;
 use coreline_desired_state::plan::{Edits, Plan};
 use coreline_desired_state::state::{File, Item, Problem, Topic};
 use coreline_desired_state::summary::acl_in_words;
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::protocol::roles::{AlterRolesRequest, USERS_MAX};
+use coreline_formats::protocol::roles::USERS_MAX;
 use coreline_formats::{Error, failure};
 use coreline_security::Acl;
 use coreline_security::acl_binding::{Permission, ResourceKind};
@@ -219,11 +219,12 @@ impl Sender<'_> {
     fn members(&mut self, members: &[(String, String)], are_members: bool) -> Result<(), Error> {
         for (role, users) in grouped(members.iter().cloned()) {
             for some in users.chunks(USERS_MAX) {
-                let (role, users, validate_only) = (role.clone(), some.to_vec(), self.validates());
-                let request = AlterRolesRequest { role, users, are_members, validate_only };
-                let response = call_coreline(self.client, &request)?;
-                let what = format!("role {}", request.role);
-                self.note(&Item::Role(request.role), &what, response.error_code, response.error_message.as_deref());
+                match Admin::new(self.client).alter_role(&role, some, are_members, self.mode) {
+                    Err(why) if why.code().is_some() => {
+                        self.problems.push(self.file.problem(&Item::Role(role.clone()), format!("role {role}: {why}")));
+                    }
+                    other => other?,
+                }
             }
         }
         Ok(())

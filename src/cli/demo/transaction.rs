@@ -2,16 +2,15 @@
 
 use bytes::Bytes;
 use coreline_client::transactions::Transactions;
-use coreline_client::{now_ms, refused_with_reason, str_bytes};
+use coreline_client::{check_with_reason, now_ms};
 use coreline_connection::{Client, Compression, ConnectOptions, NewRecord, ProduceOptions, ProducerSequence};
 use coreline_formats::Error;
-use kafka_protocol::messages::{EndTxnRequest, TransactionalId};
 use std::time::Duration;
 
 /// An open transaction. Dropping it leaves it open.
 pub(super) struct Transaction {
     client: Client,
-    id: TransactionalId,
+    id: String,
     producer: (i64, i16),
 }
 
@@ -22,7 +21,7 @@ impl Transaction {
         let producer = Transactions::connect(address, options)?.init_producer(id, longest)?;
         let mut client = Client::connect(address, options)?;
         client.join_transaction(id);
-        Ok(Self { client, id: TransactionalId(str_bytes(id)), producer })
+        Ok(Self { client, id: id.to_owned(), producer })
     }
 
     /// Sends a record to the first partition of a topic: one for each topic.
@@ -32,21 +31,13 @@ impl Transaction {
         let sequence = Some(ProducerSequence::start(self.producer));
         let options = ProduceOptions { compression: Compression::None, acks: -1, sequence };
         let sent = self.client.produce(topic, 0, &[record], options)?;
-        check(topic, sent.map_or_else(|refusal| refusal.code, |_| 0))
+        check_with_reason(sent.map_or_else(|refusal| refusal.code, |_| 0), None).map_err(|why| why.about(topic))
     }
 
     /// Commits or aborts the transaction.
     pub(super) fn end(mut self, commits: bool) -> Result<(), Error> {
         let (producer_id, producer_epoch) = self.producer;
-        let request = EndTxnRequest::default()
-            .with_transactional_id(self.id.clone())
-            .with_producer_id(producer_id.into())
-            .with_producer_epoch(producer_epoch)
-            .with_committed(commits);
-        check(self.id.0.as_str(), self.client.call(&request)?.error_code)
+        let code = self.client.end_transaction(producer_id, producer_epoch, commits)?;
+        check_with_reason(code, None).map_err(|why| why.about(&self.id))
     }
-}
-
-fn check(what: &str, code: i16) -> Result<(), Error> {
-    if code == 0 { Ok(()) } else { Err(refused_with_reason(code, None).about(what)) }
 }

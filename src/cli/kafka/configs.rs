@@ -21,7 +21,6 @@ use coreline_client::{Admin, error_message};
 use coreline_connection::{Client, ConnectOptions, host_port};
 use coreline_formats::{Error, failure};
 use entities::{EntityArgs, EntityType};
-use kafka_protocol::messages::ListGroupsRequest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -165,7 +164,7 @@ fn all_names(
             let mut names = Admin::new(client).configured(kind)?;
             for broker in nodes.describe_cluster(client)?.brokers {
                 let address = host_port(&broker.host, broker.port);
-                let there = Client::connect(&address, options)?.call(&ListGroupsRequest::default())?;
+                let there = Admin::new(&mut Client::connect(&address, options)?).list_groups()?;
                 names.extend(there.groups.iter().map(|g| g.group_id.0.to_string()));
             }
             names.into_iter().collect()

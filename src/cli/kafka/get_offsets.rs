@@ -4,12 +4,9 @@ use super::connection::ConnectionArgs;
 use super::{IncludeList, ToolResult, print};
 use crate::terminal::note;
 use clap::Parser;
-use coreline_client::topic_name;
-use coreline_connection::Client;
+use coreline_connection::{Client, OffsetSpec, list_offsets_request};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::{Error, failure};
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
@@ -99,7 +96,7 @@ fn timestamp(time: &str) -> Result<i64, Error> {
 }
 
 /// The selected partitions by topic, for each leader's node id.
-type ByLeader = BTreeMap<i32, BTreeMap<String, Vec<i32>>>;
+type ByLeader<'a> = BTreeMap<i32, BTreeMap<&'a str, Vec<i32>>>;
 
 pub(super) fn run(args: &Args) -> ToolResult {
     let (rules, time) = (rules(args)?, timestamp(&args.time)?);
@@ -113,7 +110,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
                 list.as_ref().is_none_or(|l| l.has(name)) && indexes.iter().any(|i| i.has(partition))
             };
             if rules.iter().any(passes) {
-                wanted.entry(*leader).or_default().entry(name.clone()).or_default().push(partition);
+                wanted.entry(*leader).or_default().entry(name.as_str()).or_default().push(partition);
             }
         }
     }
@@ -145,22 +142,11 @@ pub(super) fn run(args: &Args) -> ToolResult {
 
 fn list_offsets(
     client: &mut Client,
-    topics: &BTreeMap<String, Vec<i32>>,
+    topics: &BTreeMap<&str, Vec<i32>>,
     time: i64,
     found: &mut BTreeMap<(String, i32), i64>,
 ) -> ToolResult {
-    let partition = |p: &i32| {
-        ListOffsetsPartition::default().with_partition_index(*p).with_timestamp(time).with_current_leader_epoch(-1)
-    };
-    let topic = |(name, partitions): (&String, &Vec<i32>)| {
-        ListOffsetsTopic::default()
-            .with_name(topic_name(name))
-            .with_partitions(partitions.iter().map(partition).collect())
-    };
-    let request = ListOffsetsRequest::default()
-        .with_replica_id(BrokerId(-1))
-        .with_timeout_ms(super::TIMEOUT_MS)
-        .with_topics(topics.iter().map(topic).collect());
+    let request = list_offsets_request(topics, OffsetSpec::At(time), false).with_timeout_ms(super::TIMEOUT_MS);
     let response = match time {
         EARLIEST_PENDING_UPLOAD => client.call_requiring(&request, PENDING_UPLOAD_VERSION)?,
         _ => client.call(&request)?,

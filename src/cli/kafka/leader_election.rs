@@ -6,7 +6,7 @@ use super::{ToolResult, print};
 use crate::text_input::read_file;
 use clap::Parser;
 use coreline_client::elections::{ElectionType, Partitions};
-use coreline_client::{Admin, refused_with_reason};
+use coreline_client::{Admin, check_with_reason};
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::{Error, failure};
@@ -52,9 +52,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
     if response.error_code == ErrorCode::RequestTimedOut.code() {
         return Err("Timeout waiting for election results".into());
     }
-    if response.error_code != 0 {
-        return Err(refused_with_reason(response.error_code, None));
-    }
+    check_with_reason(response.error_code, None)?;
     let (out, failed) = report(args.election_type, &response);
     print(&out);
     if failed > 0 { Err(failure!("{failed} replica(s) could not be elected")) } else { Ok(()) }

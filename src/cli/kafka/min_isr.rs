@@ -1,8 +1,8 @@
 //! Applies the brokers' [`InSyncRule`] to described partitions, for the filters of `kafka-topics`.
 
 use crate::terminal::note;
-use coreline_client::check_code;
 use coreline_client::reassignments::Reassignment;
+use coreline_client::{Admin, check_code};
 use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_cluster::controller::{BrokerList, InSyncRule, PartitionImage, RackSettings};
 use coreline_config::racks::MIN_RACKS;
@@ -10,8 +10,8 @@ use coreline_connection::Client;
 use coreline_formats::Error;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::describe_racks::DescribeRacksRequest;
+use kafka_protocol::messages;
 use kafka_protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponsePartition as Partition;
-use kafka_protocol::messages::{self, MetadataRequest};
 use std::collections::BTreeMap;
 
 /// How the in-sync replicas of a partition compare with its minimums.
@@ -44,7 +44,7 @@ impl Minimums {
         if settings.all(|of_topic| minimum(of_topic, MIN_RACKS) <= 1) {
             return Ok(Self::default());
         }
-        let brokers = client.call(&MetadataRequest::default().with_topics(Some(Vec::new())))?.brokers.into_iter();
+        let brokers = Admin::new(client).list_brokers()?.into_iter();
         let racks = brokers.filter_map(|broker| Some((BrokerId(broker.node_id.0), broker.rack?.to_string())));
         let racks = racks.filter(|(_, rack)| !rack.is_empty()).collect();
         let survey = client.call_version(&DescribeRacksRequest { named_max: 0 }, 0)?;

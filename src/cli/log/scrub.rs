@@ -5,7 +5,7 @@ use crate::dry_run::DryRun;
 use crate::terminal::{self, Progress};
 use coreline_client::in_words::{counted, not_hosted, printable};
 use coreline_client::leaders::Leaders;
-use coreline_client::refused_with_reason;
+use coreline_client::{check_with_reason, refused_with_reason};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::scrub::{ScrubRequest, ScrubResponse, VERSION};
 use coreline_formats::{Error, failure};
@@ -80,7 +80,7 @@ fn ask(cluster: &mut Leaders, broker: i32, request: &ScrubRequest) -> Outcome {
     cluster.cluster().address_of(broker).ok_or("it is down, or no broker of this cluster")?;
     let response = cluster.client(broker)?.call_version(request, VERSION);
     let response = response.map_err(|error| failure!("{error} (it has failed, or is not Coreline 0.5.0 or later)"))?;
-    if response.error_code == 0 { Ok(response) } else { Err(refused_with_reason(response.error_code, None)) }
+    check_with_reason(response.error_code, None).map(|()| response)
 }
 
 fn to_text(broker: i32, outcome: &Outcome, is_dry_run: bool) -> String {

@@ -12,7 +12,7 @@ use super::terminal::note;
 use coreline_client::each_node::NodeClient;
 use coreline_client::in_words::counted;
 use coreline_client::settings::Kind;
-use coreline_client::{Admin, error_reason, refused_with_reason};
+use coreline_client::{Admin, check_with_reason, error_reason};
 use coreline_config::racks::MIN_RACKS_CAP;
 use coreline_connection::ConnectOptions;
 use coreline_formats::error_code::ErrorCode;
@@ -60,7 +60,7 @@ enum Action {
 /// Asks the first of `servers` that responds about the racks.
 fn describe(servers: &str, options: ConnectOptions, named_max: i32) -> Result<DescribeRacksResponse, Error> {
     let found = NodeClient::new(-1, servers.to_owned(), options).call(&DescribeRacksRequest { named_max })?;
-    if found.error_code == 0 { Ok(found) } else { Err(refused_with_reason(found.error_code, None)) }
+    check_with_reason(found.error_code, None).map(|()| found)
 }
 
 /// Runs the command. Returns its output.

@@ -6,9 +6,9 @@ mod report;
 use super::{CommonArgs, terminal};
 use crate::dry_run::DryRun;
 use crate::units::duration;
+use coreline_client::check_with_reason;
 use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_client::in_words::{bytes, counted};
-use coreline_client::refused_with_reason;
 use coreline_client::traffic::{Order, Traffic, View};
 use coreline_formats::protocol::self_test::{GRACE_MS, Measurement, SelfTestRequest, SelfTestResponse, Step};
 use coreline_formats::{Error, failure};
@@ -106,10 +106,7 @@ fn ask(node: &mut NodeClient, step: Step, target: i32, duration_ms: u64) -> Resu
     let request =
         SelfTestRequest { step: step as i8, target, duration_ms: duration_ms as i32, ..SelfTestRequest::default() };
     let response = node.call(&request)?;
-    match response.error_code {
-        0 => Ok(response),
-        code => Err(refused_with_reason(code, response.error_message.as_deref())),
-    }
+    check_with_reason(response.error_code, response.error_message.as_deref()).map(|()| response)
 }
 
 fn check_idle(traffic: &Traffic) -> Result<(), Error> {

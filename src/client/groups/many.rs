@@ -2,14 +2,12 @@
 //! each leader for many partitions.
 
 use super::committed::committed_offsets;
+use super::descriptions::describe_groups;
 use super::{Groups, Listed, TopicPartition, group_id};
 use coreline_connection::OffsetSpec;
 use coreline_formats::Error;
+use kafka_protocol::messages::GroupId;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseTopics;
-use kafka_protocol::messages::{
-    ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ShareGroupDescribeRequest,
-    StreamsGroupDescribeRequest,
-};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Groups that one request names. More would keep a core of the broker busy for long.
@@ -83,32 +81,12 @@ impl Groups {
     pub fn member_counts(&mut self, groups: &[Listed]) -> Result<BTreeMap<String, usize>, Error> {
         let (empty, others): (Vec<&Listed>, Vec<&Listed>) = groups.iter().partition(|group| group.state == "Empty");
         let mut counts: BTreeMap<String, usize> = empty.iter().map(|group| (group.group.clone(), 0)).collect();
-        let of_type = |kind: &'static str| others.iter().copied().filter(move |group| group.kind == kind);
         // Old brokers do not list the type.
-        let classic = of_type("Classic").chain(of_type(""));
-        for (address, groups) in self.by_coordinator(classic)? {
-            let request = DescribeGroupsRequest::default().with_groups(groups);
-            let response = self.cluster.connections.client_at(&address)?.call(&request)?;
-            let known = response.groups.iter().filter(|group| group.error_code == 0);
-            counts.extend(known.map(|group| (group.group_id.0.to_string(), group.members.len())));
-        }
-        for (address, groups) in self.by_coordinator(of_type("Consumer"))? {
-            let request = ConsumerGroupDescribeRequest::default().with_group_ids(groups);
-            let response = self.cluster.connections.client_at(&address)?.call(&request)?;
-            let known = response.groups.iter().filter(|group| group.error_code == 0);
-            counts.extend(known.map(|group| (group.group_id.0.to_string(), group.members.len())));
-        }
-        for (address, groups) in self.by_coordinator(of_type("Share"))? {
-            let request = ShareGroupDescribeRequest::default().with_group_ids(groups);
-            let response = self.cluster.connections.client_at(&address)?.call(&request)?;
-            let known = response.groups.iter().filter(|group| group.error_code == 0);
-            counts.extend(known.map(|group| (group.group_id.0.to_string(), group.members.len())));
-        }
-        for (address, groups) in self.by_coordinator(of_type("Streams"))? {
-            let request = StreamsGroupDescribeRequest::default().with_group_ids(groups);
-            let response = self.cluster.connections.client_at(&address)?.call(&request)?;
-            let known = response.groups.iter().filter(|group| group.error_code == 0);
-            counts.extend(known.map(|group| (group.group_id.to_string(), group.members.len())));
+        for kind in ["Classic", "", "Consumer", "Share", "Streams"] {
+            for (address, groups) in self.by_coordinator(others.iter().copied().filter(|group| group.kind == kind))? {
+                let found = describe_groups(self.cluster.connections.client_at(&address)?, kind, groups)?;
+                counts.extend(found.into_iter().flatten().map(|found| (found.group, found.members.len())));
+            }
         }
         Ok(counts)
     }

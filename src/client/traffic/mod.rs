@@ -6,9 +6,9 @@ mod views;
 pub use fetch_times::FetchTimes;
 pub use views::{Column, Label, Order, Row, Unit, View};
 
+use super::check_with_reason;
 use super::core_advice::CoreAdvice;
 use super::each_node::{NodeClient, on_each};
-use super::refused_with_reason;
 use coreline_formats::Error;
 use coreline_formats::protocol::describe_traffic::{DescribeTrafficRequest, DescribeTrafficResponse};
 use std::collections::BTreeMap;
@@ -26,10 +26,8 @@ impl Sample {
                 return Err("it is fenced; see coreline status".into());
             }
             let response = broker.call(&DescribeTrafficRequest { with_topics })?;
-            match response.error_code {
-                0 => Ok(response),
-                code => Err(refused_with_reason(code, Some("the Describe permission on the cluster is required"))),
-            }
+            let why = "the Describe permission on the cluster is required";
+            check_with_reason(response.error_code, Some(why)).map(|()| response)
         });
         Self(brokers.iter().map(|broker| broker.id).zip(responses).collect())
     }

@@ -5,6 +5,7 @@
 //! /console/client-metrics/one?node=1&instance=ID   the last push of one instance
 //! ```
 
+use super::clients::list_of_each;
 use super::page_elements::{Mood, address, facts, filter, notice, number, pager, rows_of_page, table};
 use super::{Page, Tab};
 use crate::answer::Refusal;
@@ -12,6 +13,7 @@ use crate::app::{App, Work};
 use crate::request::Asked;
 use coreline_client::check_code;
 use coreline_client::each_node::{brokers, on_each};
+use coreline_client::topic_use::active_brokers;
 use coreline_formats::Error;
 use coreline_formats::log::partition_metadata::decode_id;
 use coreline_formats::protocol::describe_client_metrics::{DescribeClientMetricsRequest, PushingClient};
@@ -21,6 +23,7 @@ use coreline_monitoring::telemetry::{PUSH_BYTES_MAX, decompressed, instance_name
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use maud::{Html, html};
+use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
 const REFRESH: Duration = Duration::from_secs(10);
@@ -34,33 +37,17 @@ pub(super) async fn list(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     let request =
         DescribeClientMetricsRequest { filter: query.get("q").unwrap_or_default().to_owned(), ..Default::default() };
     let ask = move |work: &Work| {
-        let mut nodes = brokers(&work.access, &[])?;
-        nodes.retain(|broker| !broker.is_fenced);
-        let responses = on_each(&mut nodes, |broker| {
-            let response = broker.call(&request)?;
-            check_code(response.error_code, None)?;
-            Ok(response)
+        // The most that a broker knows; -1 if none responds.
+        let subscriptions = AtomicI32::new(-1);
+        let listed = list_of_each(&mut active_brokers(&work.access)?, "clients", |broker| {
+            let found = broker.call(&request)?;
+            check_code(found.error_code, None)?;
+            subscriptions.fetch_max(found.subscriptions, Ordering::Relaxed);
+            Ok((found.clients, found.matching))
         });
-        Ok(nodes.iter().map(|broker| broker.id).zip(responses).collect::<Vec<_>>())
+        Ok((listed, subscriptions.into_inner()))
     };
-    let (mut rows, mut problems, mut subscriptions) = (Vec::new(), Vec::new(), None);
-    for (broker, response) in app.on_thread(asked.user.asker(), ask).await? {
-        match response {
-            Err(why) => problems.push(format!("Broker {broker} is missing: {why}")),
-            Ok(response) => {
-                let (listed, all) = (response.clients.len() as i64, response.matching);
-                if listed < all {
-                    problems.push(format!(
-                        "Broker {broker} lists {} of {} clients: use the filter.",
-                        number(listed),
-                        number(all)
-                    ));
-                }
-                subscriptions = subscriptions.max(Some(response.subscriptions));
-                rows.extend(response.clients.into_iter().map(|row| (broker, row)));
-            }
-        }
-    }
+    let ((mut rows, problems), subscriptions) = app.on_thread(asked.user.asker(), ask).await?;
     rows.sort_by(|(_, a), (_, b)| (&a.client_id, a.instance).cmp(&(&b.client_id, b.instance)));
     let shown = rows_of_page(query, rows.len());
     let cells = |(broker, client): &(i32, PushingClient)| {
@@ -79,7 +66,7 @@ pub(super) async fn list(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     };
     let content = html! {
         @for problem in &problems { (notice(Mood::Doubtful, problem)) }
-        @if subscriptions == Some(0) {
+        @if subscriptions == 0 {
             p.muted {
                 "The cluster has no subscription, so clients push no metrics. Create one with "
                 code { "kafka-configs --alter --client-metrics all --add-config 'metrics=*,interval.ms=30000'" }
@@ -153,8 +140,7 @@ fn last_push(client: &PushingClient) -> String {
 
 /// Returns one row for each broker.
 fn seen_by_brokers(work: &Work, client: &PushingClient) -> Result<Vec<[Html; 5]>, Error> {
-    let mut nodes = brokers(&work.access, &[])?;
-    nodes.retain(|broker| !broker.is_fenced);
+    let mut nodes = active_brokers(&work.access)?;
     let is_same = |id: &str, principal: &str, address: &str| {
         let host = address
             .parse::<std::net::SocketAddr>()

@@ -6,7 +6,8 @@ use crate::answer::Refusal;
 use crate::app::{App, Work};
 use crate::request::Asked;
 use coreline_client::check_code;
-use coreline_client::each_node::{brokers, on_each};
+use coreline_client::each_node::{NodeClient, brokers, on_each};
+use coreline_formats::Error;
 use coreline_formats::protocol::describe_connections::{ConnectionRow, DescribeConnectionsRequest};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -24,30 +25,12 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     let ask = move |work: &Work| {
         let mut nodes = brokers(&work.access, node.as_slice())?;
         nodes.retain(|broker| !broker.is_fenced || node.is_some());
-        let responses = on_each(&mut nodes, |broker| {
-            let response = broker.call(&request)?;
-            check_code(response.error_code, None)?;
-            Ok(response)
-        });
-        Ok(nodes.iter().map(|broker| broker.id).zip(responses).collect::<Vec<_>>())
+        Ok(list_of_each(&mut nodes, "connections", |broker| {
+            let found = broker.call(&request)?;
+            check_code(found.error_code, None).map(|()| (found.connections, found.matching))
+        }))
     };
-    let (mut rows, mut problems) = (Vec::new(), Vec::new());
-    for (broker, response) in app.on_thread(asked.user.asker(), ask).await? {
-        match response {
-            Err(why) => problems.push(format!("Broker {broker} is missing: {why}")),
-            Ok(response) => {
-                let (listed, all) = (response.connections.len() as i64, response.matching);
-                if listed < all {
-                    problems.push(format!(
-                        "Broker {broker} lists {} of {} connections: use the filter.",
-                        number(listed),
-                        number(all)
-                    ));
-                }
-                rows.extend(response.connections.into_iter().map(|row| (broker, row)));
-            }
-        }
-    }
+    let (mut rows, problems) = app.on_thread(asked.user.asker(), ask).await?;
     rows.sort_by(|(_, a), (_, b)| (&a.client_id, &a.address).cmp(&(&b.client_id, &b.address)));
     let shown = rows_of_page(query, rows.len());
     let content = html! {
@@ -58,6 +41,30 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     };
     let title = node.map_or("Connected clients".to_owned(), |node| format!("Clients of broker {node}"));
     Ok(Page { title, tab: Tab::Nodes, above: Some(Vec::new()), content, refresh: Some(REFRESH) })
+}
+
+/// Asks each broker for its rows and the number of all that match. Returns the rows with their brokers, and says what is missing.
+pub(super) fn list_of_each<T: Send>(
+    nodes: &mut [NodeClient],
+    things: &str,
+    ask: impl Fn(&mut NodeClient) -> Result<(Vec<T>, i64), Error> + Sync,
+) -> (Vec<(i32, T)>, Vec<String>) {
+    let (mut rows, mut problems) = (Vec::new(), Vec::new());
+    for (response, node) in on_each(nodes, ask).into_iter().zip(nodes.iter()) {
+        let broker = node.id;
+        match response {
+            Err(why) => problems.push(format!("Broker {broker} is missing: {why}")),
+            Ok((listed, all)) => {
+                let count = listed.len() as i64;
+                if count < all {
+                    let [count, all] = [count, all].map(number);
+                    problems.push(format!("Broker {broker} lists {count} of {all} {things}: use the filter."));
+                }
+                rows.extend(listed.into_iter().map(|row| (broker, row)));
+            }
+        }
+    }
+    (rows, problems)
 }
 
 fn cells(broker: i32, row: &ConnectionRow) -> [String; 8] {

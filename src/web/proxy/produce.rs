@@ -7,9 +7,9 @@ use super::limits::Reserved;
 use super::schemas::{self, UsedSchemas};
 use crate::answer::{Answer, AnswerBody};
 use bytes::Bytes;
-use coreline_client::{now_ms, topic_name};
+use coreline_client::now_ms;
 use coreline_cluster::controller::ClusterImage;
-use coreline_connection::{PRODUCE_VERSION, produce_request, produced};
+use coreline_connection::{PRODUCE_VERSION, metadata_request, produce_request, produced};
 use coreline_formats::error_code::ErrorCode;
 use coreline_rest_messages::produce_batching_and_retries::{
     Delivery, Outcome, bookkeeping_bytes, has_schemas, highest_partition, status_of,
@@ -21,8 +21,7 @@ use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use futures_util::future::join_all;
 use hyper::StatusCode;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{MetadataRequest, ProduceRequest, ProduceResponse};
+use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -85,9 +84,7 @@ async fn find_newest(caller: &Caller, topic: &str) -> Result<Arc<ClusterImage>, 
         if image.topic(topic).is_some() {
             return Ok(image);
         }
-        let wanted = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
-        let request = MetadataRequest::default().with_topics(Some(vec![wanted])).with_allow_auto_topic_creation(true);
-        let response = caller.call_here(METADATA_VERSION, request).await?;
+        let response = caller.call_here(METADATA_VERSION, metadata_request::<&str>(Some(&[topic]), true)).await?;
         let error = ErrorCode::from(response.topics.first().ok_or_else(incomplete)?.error_code);
         let is_pending = matches!(error, ErrorCode::None | ErrorCode::LeaderNotAvailable);
         if !is_pending || Instant::now() >= deadline {

@@ -2,7 +2,7 @@
 
 use coreline_client::in_words::not_hosted;
 use coreline_client::leaders::Leaders;
-use coreline_client::{call_coreline, grouped, refused_with_reason};
+use coreline_client::{call_coreline, check_with_reason, grouped, refused_with_reason};
 use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
@@ -47,9 +47,7 @@ impl Compaction {
         let found =
             metadata.topics.get(topic).filter(|found| found.error_code != ErrorCode::UnknownTopicOrPartition.code());
         let found = found.ok_or_else(|| not_hosted("topic", topic))?;
-        if found.error_code != 0 {
-            return Err(refused_with_reason(found.error_code, None));
-        }
+        check_with_reason(found.error_code, None)?;
         let mut brokers: BTreeSet<i32> = metadata.nodes.iter().map(|node| node.id).collect();
         let indexes = if indexes.is_empty() { (0..).take(found.replicas.len()).collect() } else { indexes.to_vec() };
         let replicas_of = |&index: &i32| {

@@ -2,33 +2,28 @@
 
 use coreline_client::Admin;
 use coreline_client::in_words::printable;
-use coreline_client::nodes::Allowed;
-use coreline_connection::{Client, Commit, commit_errors, commit_request, topic_name};
+use coreline_connection::{Client, Commit, commit_errors, commit_request};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::{Error, failure};
 use coreline_security::acl_binding::Operation;
-use kafka_protocol::messages::MetadataRequest;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 
 const ON_TOPIC: [Operation; 3] = [Operation::Create, Operation::DescribeConfigs, Operation::AlterConfigs];
 
 /// Fails with all permissions that the user lacks to restore the records of a topic.
 pub(super) fn check(client: &mut Client, topic: &str) -> Result<(), Error> {
     let on_cluster = Admin::new(client).allowed_on_cluster()?;
-    let wanted = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
-    let request = MetadataRequest::default().with_topics(Some(vec![wanted])).with_allow_auto_topic_creation(false);
-    let response = client.call(&request.with_include_topic_authorized_operations(true))?;
-    let (found, topic) = (response.topics.first().ok_or("the Metadata response lacks the topic")?, printable(topic));
+    let (code, on_topic) = Admin::new(client).allowed_on_topic(topic)?;
+    let topic = printable(topic);
     let mut missing =
         Vec::from_iter((!on_cluster.includes(Operation::Alter)).then(|| "ALTER on the cluster".to_owned()));
-    if found.error_code == ErrorCode::TopicAuthorizationFailed.code() {
+    if code == ErrorCode::TopicAuthorizationFailed.code() {
         // The broker then tells nothing about the others.
         let others = ON_TOPIC.map(Operation::name).join(", ");
         missing.push(format!("DESCRIBE on topic {topic}, which also needs {others}"));
     } else {
-        let needs_no_create = found.error_code == 0 || on_cluster.includes(Operation::Create);
+        let needs_no_create = code == 0 || on_cluster.includes(Operation::Create);
         let needed = ON_TOPIC.into_iter().filter(|operation| *operation != Operation::Create || !needs_no_create);
-        let lacking = needed.filter(|operation| !Allowed(found.topic_authorized_operations).includes(*operation));
+        let lacking = needed.filter(|operation| !on_topic.includes(*operation));
         missing.extend(lacking.map(|operation| format!("{} on topic {topic}", operation.name())));
     }
     if missing.is_empty() {

@@ -7,15 +7,14 @@ use coreline_client::in_words::{not_hosted, printable};
 use coreline_client::leaders::Leaders;
 use coreline_client::settings::{Extra, Kind};
 use coreline_client::topic_changes::{Mode, check};
-use coreline_client::{Admin, ClusterAccess, Outage, call_coreline, refused_with_reason};
+use coreline_client::{Admin, ClusterAccess, Outage, call_coreline, check_code, refused_with_reason};
 use coreline_cluster::controller::object_store::production_of;
 use coreline_config::backup::RESTORING_FROM;
-use coreline_connection::{Client, Commit, commit_errors, commit_request, retry};
+use coreline_connection::{Client, Commit, retry};
 use coreline_formats::error_code::ErrorCode as Code;
 use coreline_formats::protocol::backup::{RestoreRecordsRequest, RestoreRecordsResponse};
 use coreline_formats::protocol::retriable_errors::Cause;
 use coreline_formats::{Error, ErrorKind, failure};
-use kafka_protocol::messages::OffsetCommitResponse;
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
@@ -172,10 +171,8 @@ impl Target {
             let commits = some.iter().map(|(index, place)| {
                 (self.name.as_str(), **index, Commit { metadata: &place.metadata, ..Commit::at(place.offset) })
             });
-            let request = commit_request(group, commits);
-            let code = |response: &OffsetCommitResponse| commit_errors(response).next().map_or(0, |(_, _, code)| code);
-            let response = groups.call_coordinator(group, |client| client.call(&request), code)?;
-            coreline_client::check_code(code(&response), None)?;
+            let (code, _) = groups.send_commits(group, commits)?;
+            check_code(code, None)?;
         }
         Ok(())
     }
