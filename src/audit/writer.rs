@@ -15,7 +15,8 @@ use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::batch::{BatchBuilder, Compression};
 use coreline_formats::protocol::topic_name::AUDIT_TOPIC;
 use coreline_io::Runtime;
-use coreline_jobs::{Job, Jobs, Kind};
+use coreline_jobs::{Job, Jobs, Kind, Obstacle, Rounds};
+use coreline_pacing::backoff::Backoff;
 use futures_util::future::select;
 use std::pin::pin;
 use std::sync::Arc;
@@ -33,6 +34,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// A batch ends with the event that reaches this size.
 const BATCH_BYTES: usize = 128 << 10;
 
+const NEXT_STEP: &str = Kind::Audit.next_step();
 /// The next step for a dedicated controller whose events no broker takes.
 const FOR_CONTROLLER: &str = "check that the controller reaches the inter-broker listener, has the settings and credentials for it \
     (inter.broker.listener.name), and has ClusterAction on the cluster";
@@ -52,29 +54,13 @@ pub trait Destination {
     fn append(&self, id: PartitionId, leader: BrokerId, batch: Bytes) -> impl Future<Output = Result<(), Error>>;
 }
 
-/// Why events cannot be written.
-struct Obstacle {
-    cause: String,
-    next_step: &'static str,
-    needs_operator: bool,
-}
-
-impl Obstacle {
-    fn passing(cause: String) -> Self {
-        Self { cause, next_step: Kind::Audit.next_step(), needs_operator: false }
-    }
-
-    fn lasting(cause: String, next_step: &'static str) -> Self {
-        Self { cause, next_step, needs_operator: true }
-    }
-}
-
 /// Appends the events of a node to the audit log. A node has one.
 #[derive(Debug)]
 pub struct Writer<D> {
     log: AuditLog,
     destination: D,
     job: Job,
+    rounds: Rounds,
     formatter: Formatter,
     settings: AuditLogSettings,
     /// The next step if the leader does not take the events.
@@ -95,8 +81,9 @@ impl<D: Destination> Writer<D> {
         Self {
             pending: vec![formatter.lifecycle(true, runtime.wall_ms())],
             job: jobs.track(Kind::Audit, "").with_patience(PATIENCE),
+            rounds: Rounds::every(runtime, INTERVAL).with_backoff(Backoff::new(RETRY, RETRY)),
             settings: AuditLogSettings::of_node(config),
-            if_refused: if config.quorum.is_broker { Kind::Audit.next_step() } else { FOR_CONTROLLER },
+            if_refused: if config.quorum.is_broker { NEXT_STEP } else { FOR_CONTROLLER },
             log,
             destination,
             formatter,
@@ -125,18 +112,13 @@ impl<D: Destination> Writer<D> {
     async fn write_for_ever(&mut self) {
         loop {
             self.end_windows(Some(self.destination.runtime().wall_ms())).await;
-            let pause = if self.fill().await {
+            if self.fill().await {
                 let is_full = self.pending_bytes() >= BATCH_BYTES;
-                match self.write().await {
-                    true if is_full => continue,
-                    true => INTERVAL,
-                    false => RETRY,
+                if self.write().await && is_full {
+                    continue;
                 }
-            } else {
-                self.job.idle();
-                INTERVAL
-            };
-            self.destination.runtime().sleep(pause).await;
+            }
+            self.rounds.pause().await;
         }
     }
 
@@ -187,21 +169,18 @@ impl<D: Destination> Writer<D> {
     /// Makes one attempt to write the pending events. Returns true if it has succeeded.
     async fn write(&mut self) -> bool {
         self.job.working();
-        let Err(Obstacle { cause, next_step, needs_operator }) = self.try_write().await else {
+        let Err(obstacle) = self.try_write().await else {
             self.pending.clear();
-            self.job.advanced();
+            self.rounds.report(&self.job, None);
             if std::mem::take(&mut self.has_warned) {
                 tracing::info!("audit events are written again");
             }
             return true;
         };
-        if needs_operator {
-            self.job.blocked(&cause, next_step);
-        } else {
-            self.job.waits_for(&cause, next_step);
-        }
+        let why = format!("{}: {}", obstacle.cause, obstacle.next_step);
+        self.rounds.report(&self.job, Some(obstacle));
         if self.job.is_stuck() && !std::mem::replace(&mut self.has_warned, true) {
-            tracing::warn!("failed to write audit events; will retry: {cause}: {next_step}");
+            tracing::warn!("failed to write audit events; will retry: {why}");
         }
         false
     }
@@ -209,10 +188,10 @@ impl<D: Destination> Writer<D> {
     async fn try_write(&mut self) -> Result<(), Obstacle> {
         self.prepare_topic().await?;
         let image = self.destination.image();
-        let missing = || Obstacle::passing(format!("this node does not know topic {AUDIT_TOPIC} yet"));
+        let missing = || Obstacle::passing(format!("this node does not know topic {AUDIT_TOPIC} yet"), NEXT_STEP);
         let topic = image.audit_log().ok_or_else(missing)?;
         let leader = topic.partition(0).and_then(|partition| image.leader_of(partition));
-        let leader = leader.ok_or_else(|| Obstacle::passing(format!("{AUDIT_TOPIC}-0 has no leader")))?;
+        let leader = leader.ok_or_else(|| Obstacle::passing(format!("{AUDIT_TOPIC}-0 has no leader"), NEXT_STEP))?;
         let (mut builder, now_ms) =
             (BatchBuilder::with_capacity(self.pending_bytes()), self.destination.runtime().wall_ms());
         for event in &self.pending {
@@ -222,15 +201,16 @@ impl<D: Destination> Writer<D> {
         let id = topic.partition_id(0);
         drop(image);
         let appended = self.destination.append(id, leader, batch.into()).await;
-        let refused = |why: Error| Obstacle::passing(format!("broker {leader} does not take the events: {why}"));
-        appended.map_err(|why| Obstacle { next_step: self.if_refused, ..refused(why) })
+        appended.map_err(|why| {
+            Obstacle::passing(format!("broker {leader} does not take the events: {why}"), self.if_refused)
+        })
     }
 
     async fn prepare_topic(&mut self) -> Result<(), Obstacle> {
         let image = self.destination.image();
         if awaits_first_levels(&image) {
-            let cause = "the new cluster has no feature levels until all its controllers have started".to_owned();
-            return Err(Obstacle { next_step: "start them, all with this version", ..Obstacle::passing(cause) });
+            let cause = "the new cluster has no feature levels until all its controllers have started";
+            return Err(Obstacle::passing(cause, "start them, all with this version"));
         }
         match image.topic(AUDIT_TOPIC) {
             Some(topic) if !topic.is_audit_log() => {
@@ -242,7 +222,7 @@ impl<D: Destination> Writer<D> {
                 let outcome = self.destination.submit(Command::PrepareAuditLog(self.settings)).await;
                 if let Err(error) | Ok(Outcome::Decisions(Err(error))) = outcome {
                     let why = error.message.trim_end_matches('.');
-                    return Err(Obstacle::passing(format!("topic {AUDIT_TOPIC} cannot be set up: {why}")));
+                    return Err(Obstacle::passing(format!("topic {AUDIT_TOPIC} cannot be set up: {why}"), NEXT_STEP));
                 }
             }
         }

@@ -49,6 +49,7 @@ use coreline_config::{BrokerConfig, Endpoint, Listener, ListenerId};
 use coreline_controller::{Controller, ControllerHelpers};
 use coreline_io::TaskGroup;
 use coreline_io::sync::{OneshotReceiver, OneshotSender, oneshot};
+use coreline_jobs::spawn_until;
 use coreline_node::controller_handle::ControllerHandle;
 use coreline_node::cores::balancing;
 use coreline_node::cores::connection_hand_over::{Arrivals, ConnectionMover};
@@ -167,11 +168,8 @@ async fn run_first(ctx: ShardContext<BrokerMesh>, node: Node, router: &Rc<MeshRo
         }
     };
     if adopts_later {
-        let (own, node, handle, stop) = (rt.clone(), node.clone(), handle.clone(), ctx.shutdown.clone());
-        rt.spawn(TaskGroup::Background, "defaults of the cluster", async move {
-            let (adopting, stopped) = (cluster_defaults::adopt_later(&own, &node, &handle), stop.requested());
-            futures_util::future::select(std::pin::pin!(adopting), std::pin::pin!(stopped)).await;
-        });
+        let adopting = cluster_defaults::adopt_later(rt.clone(), node.clone(), handle.clone());
+        spawn_until(rt, "defaults of the cluster", Box::pin(ctx.shutdown.requested()), Box::pin(adopting));
     }
     connect_http_side(&node);
     observed.endpoint.begins("replaying the journals");
@@ -275,18 +273,10 @@ async fn serve_clients(
     rt.spawn(TaskGroup::Background, "leftovers of a self-test", leftovers);
     // The audit log is the only job of a dedicated controller.
     if shard.audit.is_some() && !node.config.quorum.is_alone() {
-        let (controller, jobs, stop) = (Rc::clone(controller), shard.jobs.clone(), shard.shutdown.clone());
-        rt.spawn(TaskGroup::Background, "jobs of controllers", async move {
-            let (relaying, stopped) = (controller.relay_stuck_jobs(&jobs), stop.requested());
-            futures_util::future::select(std::pin::pin!(relaying), std::pin::pin!(stopped)).await;
-        });
+        shard.spawn_until_shutdown("jobs of controllers", Rc::clone(controller).relay_stuck_jobs(shard.jobs.clone()));
     }
     if let Some(rules) = node.balance.clone() {
-        rt.spawn(TaskGroup::Background, "balance", async move {
-            let stop = shard.shutdown.clone();
-            let (balancing, stopped) = (balancing::run(shard, rules), stop.requested());
-            futures_util::future::select(std::pin::pin!(balancing), std::pin::pin!(stopped)).await;
-        });
+        shard.spawn_until_shutdown("balance", balancing::run(Rc::clone(&shard), rules));
     }
     let on_ready = node.on_ready.clone();
     rt.spawn(TaskGroup::Requests, "ready", async move { on_ready(&ready) });

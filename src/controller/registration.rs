@@ -23,6 +23,7 @@ use coreline_config::Endpoint;
 use coreline_formats::error_code::ErrorCode;
 use coreline_io::sync::Notify;
 use coreline_io::{IoErrorKind, IoResult, Monotonic};
+use coreline_jobs::Rounds;
 use coreline_node::fatal::ExitReason;
 use coreline_store::remove_outdated_notes;
 use leadership_after_data_loss::Risk;
@@ -126,7 +127,7 @@ impl OwnBroker {
             served,
             member: (!self.node.config.quorum.is_alone()).then(|| member.clone()),
         };
-        let mut told = String::new();
+        let mut rounds = Rounds::every(&self.node.runtime, RETRY);
         loop {
             let registered = match self.submitter.submit(command.clone()).await {
                 Ok(Outcome::Broker(registered)) => registered,
@@ -150,11 +151,8 @@ impl OwnBroker {
                 }
                 Err(error) => return Err(error),
             };
-            if told != error.message {
-                tracing::warn!("failed to register this broker; will retry: {}", error.message);
-                told = error.message;
-            }
-            self.node.runtime.sleep(RETRY).await;
+            rounds.warn(vec![format!("failed to register this broker; will retry: {}", error.message)]);
+            rounds.pause().await;
         }
         if !self.node.config.quorum.is_alone() {
             // Read here, and not later: another process may register with the same node id.

@@ -8,6 +8,7 @@ use coreline_formats::ids::BrokerId;
 use coreline_jobs::{Job, Jobs, Kind, Stuck};
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::time::Duration;
 
 /// The time between two questions, and how long a controller may take for its response.
@@ -21,7 +22,7 @@ impl Controller {
     }
 
     /// Keeps a job in `jobs` for each one that is stuck on a dedicated controller. Runs on each broker, and never returns.
-    pub async fn relay_stuck_jobs(&self, jobs: &Jobs) {
+    pub async fn relay_stuck_jobs(self: Rc<Self>, jobs: Jobs) {
         let mut relayed: BTreeMap<(BrokerId, Kind), Job> = BTreeMap::new();
         loop {
             self.node.runtime.sleep(INTERVAL).await;

@@ -1,4 +1,4 @@
-//! The progress of background work, from which a node tells what is stuck.
+//! The [loop](Rounds) of background work, and its progress, from which a node tells what is stuck.
 //!
 //! Each shard has one [`Jobs`]. Background work holds a [`Job`] for each thing that can be stuck by itself, such as the
 //! uploads of one partition, and tells it what happens. A job that has work to do and does not advance is [`Stuck`].
@@ -14,11 +14,13 @@
 
 mod kind;
 mod report;
+mod rounds;
 #[cfg(test)]
 mod tests;
 
 pub use kind::Kind;
 pub use report::Report;
+pub use rounds::{Rounds, spawn_until};
 
 use coreline_io::{Monotonic, Runtime};
 use std::cell::RefCell;
@@ -56,14 +58,30 @@ struct Work {
     key: u64,
     /// When the job last advanced, or got this work.
     since: Monotonic,
-    wait: Option<Wait>,
+    wait: Option<Obstacle>,
 }
 
+/// Why a job does not advance. The texts are clauses without a full stop.
 #[derive(Debug)]
-struct Wait {
-    cause: String,
-    next_step: String,
-    needs_operator: bool,
+pub struct Obstacle {
+    /// Such as `the object store does not respond`.
+    pub cause: String,
+    /// Such as `check the network`.
+    pub next_step: String,
+    /// True if it cannot pass by itself. The job is then stuck at once.
+    pub needs_operator: bool,
+}
+
+impl Obstacle {
+    /// Returns an obstacle that may pass by itself.
+    pub fn passing(cause: impl fmt::Display, next_step: impl fmt::Display) -> Self {
+        Self { cause: cause.to_string(), next_step: next_step.to_string(), needs_operator: false }
+    }
+
+    /// Returns an obstacle that only an operator can remove.
+    pub fn lasting(cause: impl fmt::Display, next_step: impl fmt::Display) -> Self {
+        Self { needs_operator: true, ..Self::passing(cause, next_step) }
+    }
 }
 
 /// A job that has work to do, and does not advance.
@@ -197,24 +215,24 @@ impl Job {
         }
     }
 
-    /// Notes why the job does not advance, when that may pass by itself. `cause` and `next_step` are clauses without a
-    /// full stop, such as `the object store does not respond` and `check the network`.
+    /// Notes a [passing](Obstacle::passing) obstacle.
     pub fn waits_for(&self, cause: impl fmt::Display, next_step: impl fmt::Display) {
-        self.wait(Wait { cause: cause.to_string(), next_step: next_step.to_string(), needs_operator: false });
+        self.report(Some(Obstacle::passing(cause, next_step)));
     }
 
-    /// As [`waits_for`](Self::waits_for), when only an operator can help. The job is stuck at once.
+    /// Notes a [lasting](Obstacle::lasting) obstacle.
     pub fn blocked(&self, cause: impl fmt::Display, next_step: impl fmt::Display) {
-        self.wait(Wait { cause: cause.to_string(), next_step: next_step.to_string(), needs_operator: true });
+        self.report(Some(Obstacle::lasting(cause, next_step)));
+    }
+
+    /// Notes what has kept the job from finishing its work. With `None`, it is idle.
+    pub fn report(&self, obstacle: Option<Obstacle>) {
+        if obstacle.is_some() { self.change(|work, _| work.wait = obstacle) } else { self.idle() }
     }
 
     /// Returns true if the job is reported as stuck.
     pub fn is_stuck(&self) -> bool {
         self.progress.borrow().stuck_work((self.board.now)()).is_some()
-    }
-
-    fn wait(&self, wait: Wait) {
-        self.change(|work, _| work.wait = Some(wait));
     }
 
     fn change(&self, change: impl FnOnce(&mut Work, Monotonic)) {

@@ -20,7 +20,6 @@ use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, To
 use coreline_formats::log::batch::{self, CRC_START};
 use coreline_formats::log::synthetic_batches::{Batch, ENDED, end_markers, fillers};
 use coreline_formats::protocol::backup::{RestoreRecordsRequest, RestoreRecordsResponse};
-use coreline_io::TaskGroup;
 use coreline_jobs::{Job, Kind};
 use coreline_node::Shard;
 use coreline_node::cores::messages::ShardCall;
@@ -28,11 +27,9 @@ use coreline_security::acl_binding::Operation;
 use coreline_security::authorizer::Rights;
 use coreline_shards::ShardId;
 use coreline_store::{MirroredBatches, ReadError};
-use futures_util::future::select;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -124,13 +121,10 @@ impl TopicRestores {
 
     /// Begins to report the restores that nobody continues.
     fn begin_serving(self: Rc<Self>) {
-        let shard = Rc::clone(&self.shard);
-        drop(shard.runtime.spawn(TaskGroup::Background, "restores of topics", async move {
-            select(pin!(self.follow_images()), pin!(self.shard.shutdown.requested())).await;
-        }));
+        self.shard.spawn_until_shutdown("restores of topics", Rc::clone(&self).follow_images());
     }
 
-    async fn follow_images(&self) {
+    async fn follow_images(self: Rc<Self>) {
         let mut old = Arc::new(ClusterImage::default());
         loop {
             let new = self.shard.image();

@@ -29,12 +29,10 @@ pub(crate) use local_storage::move_between_disks;
 pub(crate) use messages::{BalancerCall, BalancerReply};
 
 use coreline_cluster::controller::commands::check_is_cluster;
-use coreline_io::TaskGroup;
 use coreline_node::Shard;
-use futures_util::future::{join3, select};
+use futures_util::future::join3;
 use metrics::Figures;
 use planner::Planner;
-use std::pin::pin;
 use std::rc::Rc;
 
 /// The balancer of one shard. Lives as long as the shard.
@@ -57,10 +55,9 @@ impl Balancer {
             return;
         }
         let (shard, planner) = (Rc::clone(&self.shard), Rc::clone(&self.planner));
-        self.shard.runtime.spawn(TaskGroup::Background, "balancer", async move {
-            let balancing =
-                join3(crash_watch::run(&shard), pacer::run(&shard), runner::run(Rc::clone(&shard), planner));
-            select(pin!(balancing), pin!(shard.shutdown.requested())).await;
+        self.shard.spawn_until_shutdown("balancer", async move {
+            Box::pin(join3(crash_watch::run(&shard), pacer::run(&shard), runner::run(Rc::clone(&shard), planner)))
+                .await;
         });
     }
 

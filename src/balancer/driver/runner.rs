@@ -15,9 +15,9 @@ use coreline_cluster::singleton_tasks;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::balance::Scope;
 use coreline_formats::protocol::replica_loads::{DiskMoveRow, ReplicaLoadsRequest};
+use coreline_jobs::Rounds;
 use coreline_node::Shard;
 use futures_util::future::select;
-use std::collections::BTreeSet;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -35,13 +35,13 @@ struct Runner {
     planner: Rc<Planner>,
     /// The moves that earlier rounds have not started, and the situation that they were planned for.
     waiting: Option<(Situation, Schedule)>,
-    /// What the last round has warned of.
-    warnings: BTreeSet<String>,
+    /// Paces the steps of a plan, and knows what the last round has warned of.
+    rounds: Rounds,
 }
 
 /// Runs the balancer whenever it has a task and this broker is the one to run it. Never returns.
 pub(super) async fn run(shard: Rc<Shard>, planner: Rc<Planner>) {
-    let mut runner = Runner { shard, planner, waiting: None, warnings: BTreeSet::new() };
+    let mut runner = Runner { rounds: Rounds::every(&shard.runtime, STEP), shard, planner, waiting: None };
     let mut progress: Option<TaskProgress> = None;
     loop {
         let image = runner.observe();
@@ -100,18 +100,9 @@ impl Runner {
         }
         let checked = check_is_cluster(image);
         if let Err(error) = &checked {
-            self.warn(vec![format!("coreline.cluster.balance=on has no effect: {}", error.message)]);
+            self.rounds.warn(vec![format!("balancer: coreline.cluster.balance=on has no effect: {}", error.message)]);
         }
         checked.is_ok()
-    }
-
-    /// Logs the warnings that the last call did not have.
-    fn warn(&mut self, warnings: Vec<String>) {
-        warnings
-            .iter()
-            .filter(|text| !self.warnings.contains(*text))
-            .for_each(|text| tracing::warn!("balancer: {text}"));
-        self.warnings = warnings.into_iter().collect();
     }
 
     async fn submit(&self, command: BalanceCommand) -> Result<usize, CommandError> {
@@ -125,7 +116,7 @@ impl Runner {
             false
         });
         progress.round_ends(&warnings);
-        self.warn(warnings);
+        self.rounds.warn(warnings.iter().map(|text| format!("balancer: {text}")).collect());
         if !has_worked {
             let pause = if is_busy(&self.shard.image()) { RETRY.min(interval) } else { interval };
             let changes = async {
@@ -246,7 +237,7 @@ impl Runner {
             if has_started || is_moving {
                 progress.advanced();
             }
-            self.shard.runtime.sleep(STEP).await;
+            self.rounds.pause().await;
         }
     }
 

@@ -17,7 +17,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_formats::log::journal::salvage::LogEnd;
 use coreline_formats::{Error, failure};
-use coreline_jobs::{Job, Kind};
+use coreline_jobs::{Kind, Obstacle, Rounds};
 use coreline_node::Shard;
 use coreline_node::cores::messages::{FeatureMessage, ShardCall};
 use coreline_node::disks::Leftovers;
@@ -127,6 +127,7 @@ impl Departures {
 
     async fn run(&self) {
         let job = self.shard.jobs.track(Kind::Retention, "replicas that have moved away");
+        let mut rounds = Rounds::every(&self.shard.runtime, INTERVAL);
         let has_none = |image: &ClusterImage| image.departed.of(self.shard.node_id()).next().is_none();
         let mut before = self.shard.image();
         loop {
@@ -139,7 +140,7 @@ impl Departures {
                 before = self.shard.image();
             }
             // Long enough for the other shards to apply this image, too.
-            self.shard.runtime.sleep(INTERVAL).await;
+            rounds.pause().await;
             let image = self.shard.image();
             let mut failure = Box::pin(self.free_deleted(&before, &image)).await.err();
             for batch in self.due(&before, &image).await.chunks(BATCH_MAX) {
@@ -149,7 +150,7 @@ impl Departures {
                     settled => failure = failure.or(settled.err()),
                 }
             }
-            report(&job, failure);
+            rounds.report(&job, failure.map(obstacle));
             before = image;
         }
     }
@@ -328,12 +329,7 @@ impl Departures {
     }
 }
 
-fn report(job: &Job, failure: Option<Error>) {
-    match failure {
-        None => job.idle(),
-        Some(why) => job.waits_for(
-            format_args!("their directories cannot be freed: {}", why.message().trim_end_matches('.')),
-            "check the disks of this broker and of that leader, and the controller quorum",
-        ),
-    }
+fn obstacle(why: Error) -> Obstacle {
+    let cause = format!("their directories cannot be freed: {}", why.message().trim_end_matches('.'));
+    Obstacle::passing(cause, "check the disks of this broker and of that leader, and the controller quorum")
 }

@@ -7,8 +7,7 @@ mod dynamic_stores;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::credential_encryption::{Census, Credential, credentials, dissenters};
 use coreline_formats::ids::BrokerId;
-use coreline_io::TaskGroup;
-use coreline_jobs::Kind;
+use coreline_jobs::{Kind, Obstacle};
 use coreline_monitoring::metrics::{Family, Value};
 use coreline_node::Shard;
 use coreline_node::feature::Feature;
@@ -16,9 +15,8 @@ use coreline_node::metrics::{ShardReport, Steps};
 use coreline_node::net::request_memory::RequestMemory;
 use coreline_node::security::password_guard::PasswordCounts;
 use coreline_security::keyring::{KEY, KeyIds, OLD_KEYS};
-use futures_util::future::{LocalBoxFuture, select};
+use futures_util::future::LocalBoxFuture;
 use std::cell::Cell;
-use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -71,21 +69,14 @@ pub(super) fn plug(shard: &Rc<Shard>) -> Rc<dyn Feature> {
 
 impl Feature for Credentials {
     fn begin_serving(self: Rc<Self>, _: &RequestMemory) {
-        if self.shard.id.0 == 0 && !self.shard.config.store_uses().is_empty() {
-            let shard = Rc::clone(&self.shard);
-            drop(self.shard.runtime.spawn(TaskGroup::Background, "watch the dynamic stores", async move {
-                select(pin!(shard.shutdown.requested()), pin!(dynamic_stores::watch(&shard))).await;
-            }));
-        }
-        if self.shard.id.0 == 0 {
+        let shard = &self.shard;
+        if shard.id.0 == 0 {
+            if !shard.config.store_uses().is_empty() {
+                shard.spawn_until_shutdown("watch the dynamic stores", dynamic_stores::watch(Rc::clone(shard)));
+            }
             // Also on a node without TLS, because a mirror may have a certificate.
-            let shard = Rc::clone(&self.shard);
-            drop(self.shard.runtime.spawn(TaskGroup::Background, "watch the certificates", async move {
-                select(pin!(shard.shutdown.requested()), pin!(certificates::watch(&shard))).await;
-            }));
-            drop(self.shard.runtime.clone().spawn(TaskGroup::Background, "watch the credentials", async move {
-                select(pin!(self.shard.shutdown.requested()), pin!(self.run())).await;
-            }));
+            shard.spawn_until_shutdown("watch the certificates", certificates::watch(Rc::clone(shard)));
+            shard.spawn_until_shutdown("watch the credentials", Rc::clone(&self).run());
         }
     }
 
@@ -120,7 +111,7 @@ impl Feature for Credentials {
 }
 
 impl Credentials {
-    async fn run(&self) {
+    async fn run(self: Rc<Self>) {
         let (shard, keys) = (&self.shard, self.shard.config.credential_keys.ids());
         let (job, mut logged) = (shard.jobs.track(Kind::Credentials, "").with_patience(PATIENCE), None);
         loop {
@@ -131,11 +122,8 @@ impl Credentials {
             if self.census.replace(census).due > census.due {
                 job.advanced();
             }
-            match &found {
-                Some((cause, next_step)) if census.unreadable > 0 => job.blocked(cause, next_step),
-                Some((cause, next_step)) => job.waits_for(cause, next_step),
-                None => job.idle(),
-            }
+            let needs_operator = census.unreadable > 0;
+            job.report(found.clone().map(|(cause, next_step)| Obstacle { cause, next_step, needs_operator }));
             if let Some((cause, next_step)) = found.as_ref().filter(|_| found != logged && census.due == 0) {
                 tracing::warn!("{cause}; {next_step}");
             }

@@ -21,10 +21,9 @@ use coreline_tiering::turns::{PIECE_BYTES, end_turn_if_due};
 use coreline_tiering::{
     BackupFacts, Batches, Fate, Identity, Incarnation, Leadership, LocalLogs, Options, TierError, Tiers, rehearsal,
 };
-use futures_util::future::{LocalBoxFuture, join, select};
+use futures_util::future::{LocalBoxFuture, join};
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::pin::pin;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
@@ -79,11 +78,9 @@ pub(crate) fn start(shard: &Rc<Shard>, store: Option<SharedObjectStore>) -> Resu
     let tiers =
         Tiers::new(runtime.clone(), Rc::new(store), &image.cluster_id, logs.clone(), shard.jobs.clone(), options);
     shard.store.use_tiers(Some(Rc::clone(&tiers)), runtime);
-    let shutdown = shard.shutdown.clone();
-    drop(runtime.spawn(TaskGroup::Background, "tiered storage", async move {
-        let running = join(Box::pin(Rc::clone(&tiers).run()), Box::pin(logs.watch_metadata(&tiers)));
-        select(pin!(running), pin!(shutdown.requested())).await;
-    }));
+    shard.spawn_until_shutdown("tiered storage", async move {
+        join(Box::pin(Rc::clone(&tiers).run()), Box::pin(logs.watch_metadata(&tiers))).await;
+    });
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use coreline_cluster::controller::commands::obstacle_to_move;
 use coreline_cluster::controller::topic_cores::{MAX_CORES, Step, TopicCores, has_rules, limit, next_step};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_formats::ids::TopicId;
-use coreline_io::{Monotonic, TaskGroup};
+use coreline_io::Monotonic;
 use coreline_jobs::{Job, Kind};
 use coreline_node::Shard;
 use coreline_node::cores::partition_moves::run_move;
@@ -17,9 +17,7 @@ use coreline_node::long_work::ENTRIES_ON_CORE_MAX;
 use coreline_node::net::request_memory::RequestMemory;
 use coreline_pacing::backoff::Backoff;
 use coreline_security::time_quota::TimeQuota;
-use futures_util::future::select;
 use std::collections::BTreeMap;
-use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,9 +42,7 @@ pub(super) fn plug(shard: &Rc<Shard>) -> Rc<dyn Feature> {
 impl Feature for Mover {
     fn begin_serving(self: Rc<Self>, _: &RequestMemory) {
         if self.0.id.0 == 0 && self.0.shards > 1 {
-            drop(self.0.runtime.clone().spawn(TaskGroup::Background, "keep topics on their cores", async move {
-                select(pin!(self.0.shutdown.requested()), pin!(run(&self.0))).await;
-            }));
+            self.0.spawn_until_shutdown("keep topics on their cores", run(Rc::clone(&self.0)));
         }
     }
 }
@@ -65,15 +61,15 @@ struct Unsettled {
     ahead: (Vec<TopicCores>, Monotonic),
 }
 
-async fn run(shard: &Rc<Shard>) {
+async fn run(shard: Rc<Shard>) {
     let (mut seen, mut number) = (Arc::new(ClusterImage::default()), 0);
     let mut topics: BTreeMap<TopicId, Unsettled> = BTreeMap::new();
     loop {
         let image = shard.image();
         for topic in image.changed_topics(&seen).into_iter().filter_map(|(_, topic)| topic) {
-            if is_unsettled(shard, &image, topic).await {
+            if is_unsettled(&shard, &image, topic).await {
                 number += 1;
-                topics.entry(topic.id).or_insert_with(|| Unsettled::new(shard, topic, number));
+                topics.entry(topic.id).or_insert_with(|| Unsettled::new(&shard, topic, number));
             } else {
                 topics.remove(&topic.id);
             }
@@ -82,7 +78,7 @@ async fn run(shard: &Rc<Shard>) {
         topics.retain(|id, _| image.topic_by_id(*id).is_some());
         seen = image;
         if !topics.is_empty() {
-            let pause = advance_one(shard, &mut topics).await;
+            let pause = advance_one(&shard, &mut topics).await;
             shard.runtime.sleep(pause).await;
         } else if shard.image().index == seen.index {
             shard.controller.changed().await;

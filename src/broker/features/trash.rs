@@ -12,7 +12,7 @@ use coreline_config::deletion::trash_ms;
 use coreline_config::keys::TOPIC_TRASH_MIN_FREE_PERCENT;
 use coreline_formats::ids::PartitionId;
 use coreline_io::Monotonic;
-use coreline_jobs::{Job, Kind};
+use coreline_jobs::{Job, Kind, Obstacle, Rounds};
 use coreline_monitoring::metrics::{Family, Value};
 use coreline_node::Shard;
 use coreline_node::disks::space::DiskSpace;
@@ -132,6 +132,7 @@ impl Feature for Trash {
 impl Trash {
     async fn run(&self) {
         let job = self.shard.jobs.track(Kind::Retention, "the trash");
+        let mut rounds = Rounds::every(&self.shard.runtime, INTERVAL);
         let began = self.shard.runtime.now();
         let mut settled_at = began;
         loop {
@@ -147,14 +148,11 @@ impl Trash {
                 self.leave_cordoned_disks().await;
                 expired
             };
-            match Box::pin(round).await {
-                Ok(()) => job.idle(),
-                Err(error) => job.waits_for(
-                    format_args!("topics cannot be purged: {}", error.message.trim_end_matches('.')),
-                    "check the controller quorum",
-                ),
-            }
-            self.shard.runtime.sleep(INTERVAL).await;
+            let failure = Box::pin(round).await.err();
+            let cause =
+                failure.map(|error| format!("topics cannot be purged: {}", error.message.trim_end_matches('.')));
+            rounds.report(&job, cause.map(|cause| Obstacle::passing(cause, "check the controller quorum")));
+            rounds.pause().await;
         }
     }
 
@@ -171,13 +169,10 @@ impl Trash {
                     self.shard.runtime.yield_if_due().await;
                 }
             }
-            match offline.first() {
-                None => job.idle(),
-                Some(name) => job.blocked(
-                    format_args!("deleted topics have offline partitions: {} in all, such as {name}", offline.len()),
-                    format_args!("start their brokers, or run `coreline topic purge {name}`"),
-                ),
-            }
+            job.report(offline.first().map(|name| {
+                let cause = format!("deleted topics have offline partitions: {} in all, such as {name}", offline.len());
+                Obstacle::lasting(cause, format!("start their brokers, or run `coreline topic purge {name}`"))
+            }));
             if self.shard.image().index == image.index {
                 // An old image must not stay in memory during the wait.
                 drop(image);

@@ -18,6 +18,7 @@ use coreline_controller::Controller;
 use coreline_formats::Error;
 use coreline_formats::ids::BrokerId;
 use coreline_io::{IoErrorKind, IoResult, Runtime, TaskGroup, within};
+use coreline_jobs::Rounds;
 use coreline_node::Shard;
 use coreline_node::controller_handle::ControllerHandle;
 use coreline_node::fatal::ExitReason;
@@ -99,7 +100,8 @@ pub(super) async fn adopt(
     if controller.directory().properties().broker_epoch.is_some() {
         return Ok(!rt.read_file(&pending).await.is_err_and(|error| error.kind == IoErrorKind::NotFound));
     }
-    let (path, mut told) = (config.data_dir.join(FILE), String::new());
+    let path = config.data_dir.join(FILE);
+    let mut rounds = Rounds::every(rt, RETRY);
     let (image, others) = loop {
         let problem = match newest_image(rt, handle).await {
             Err(problem) => problem.into_message(),
@@ -127,11 +129,8 @@ pub(super) async fn adopt(
                 )
             }
         };
-        if problem != told {
-            tracing::warn!("waiting to join the cluster: {problem}");
-            told = problem;
-        }
-        rt.sleep(RETRY).await;
+        rounds.warn(vec![format!("waiting to join the cluster: {problem}")]);
+        rounds.pause().await;
     };
     let Admitted { taken, warning } =
         shared_defaults::admit(config, dynamic_values(&image, me), &others).map_err(ServerError::configuration)?;
@@ -151,7 +150,7 @@ async fn keep(rt: &Runtime, config: &BrokerConfig, taken: &BTreeMap<String, Stri
 
 /// Takes over the defaults of the other brokers as they return, until all have told theirs. It refuses nothing, because the broker
 /// serves by now; `coreline status` names what still differs.
-pub(super) async fn adopt_later(rt: &Runtime, node: &Node, handle: &ControllerHandle) {
+pub(super) async fn adopt_later(rt: Runtime, node: Node, handle: ControllerHandle) {
     let (config, me) = (&node.config, BrokerId(node.config.node_id));
     let mut told = BTreeSet::from([me]);
     while handle.image().brokers.keys().any(|id| !told.contains(id)) {
@@ -160,12 +159,12 @@ pub(super) async fn adopt_later(rt: &Runtime, node: &Node, handle: &ControllerHa
         if !image.brokers.keys().any(|id| !told.contains(id) && image.is_active(*id)) {
             continue;
         }
-        let (others, _) = ask_brokers(rt, node, &image).await;
+        let (others, _) = ask_brokers(&rt, &node, &image).await;
         told.extend(others.keys().copied().map(BrokerId));
         let own = BrokerDefaults::of(config, dynamic_values(&image, me));
         let taken = own.and_then(|own| shared_defaults::join(own, &others)).unwrap_or_default();
         config.inherit(taken.clone());
-        while let Err(error) = keep(rt, config, &taken).await {
+        while let Err(error) = keep(&rt, config, &taken).await {
             tracing::warn!("failed to save the defaults of the cluster; will retry: {error}");
             rt.sleep(LEADER_WITHIN).await;
         }

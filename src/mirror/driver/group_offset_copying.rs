@@ -7,7 +7,7 @@ use super::group_settings::GroupSettings;
 use super::messages::{MirrorCall, MirrorReply};
 use super::mirror_on_shard::Running;
 use super::offsets_state::{Group, Offsets, Reads};
-use super::source_error::{COORDINATORS_CHANGED, from_wire, needs_operator, report};
+use super::source_error::{COORDINATORS_CHANGED, from_wire, needs_operator, obstacle};
 use super::stuck_partitions::see_describe;
 use super::topic_and_settings_sync::{FULL_ROUND_EVERY, INTERVAL};
 use crate::first_few;
@@ -22,7 +22,7 @@ use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, partition_state};
 use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
 use coreline_formats::{Error, failure};
-use coreline_jobs::Kind;
+use coreline_jobs::{Kind, Obstacle, Rounds};
 use coreline_node::coordinator::groups::offsets_topic::OFFSETS;
 use coreline_security::acl_binding::ResourceKind;
 use futures_util::future::try_join_all;
@@ -122,17 +122,18 @@ impl Mirrors {
 
     pub(super) async fn keep_copying_offsets(self: Rc<Self>, running: Rc<Running>) {
         let job = self.shard.jobs.track(Kind::Mirror, format!("the group offsets of {}", running.name));
+        let mut rounds = Rounds::every(&self.shard.runtime, INTERVAL);
         loop {
-            self.shard.runtime.sleep(INTERVAL).await;
+            rounds.pause().await;
             job.working();
             running.offsets.passes.set(running.offsets.passes.get().wrapping_add(1));
             match self.copy_offsets(&running, false, None).await {
-                Ok(notes) => match notes.iter().find(|note| note.is_undecided()) {
-                    Some(note) => job.blocked(&note.text, see_describe(&running.name)),
-                    None => job.idle(),
-                },
+                Ok(notes) => {
+                    let note = notes.iter().find(|note| note.is_undecided());
+                    rounds.report(&job, note.map(|note| Obstacle::lasting(&note.text, see_describe(&running.name))));
+                }
                 Err(why) => {
-                    report(&why, &job, &running.name);
+                    rounds.report(&job, Some(obstacle(&why, &running.name)));
                     running.note_problem(format!("group offsets: {why}"));
                 }
             }

@@ -6,7 +6,7 @@
 use super::stuck_partitions::see_describe;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::{Error, ErrorKind};
-use coreline_jobs::Job;
+use coreline_jobs::Obstacle;
 
 /// Why a pass over all brokers must be repeated.
 pub(super) const COORDINATORS_CHANGED: &str = "the group coordinators of this cluster have just changed";
@@ -52,13 +52,9 @@ pub(super) fn needs_operator(error: &Error) -> bool {
     is_unsupported(error) || FORBIDDEN.iter().any(|code| error.has_code(*code))
 }
 
-/// Notes why a job of a mirror does not advance.
-pub(super) fn report(error: &Error, job: &Job, mirror: &str) {
-    if needs_operator(error) {
-        job.blocked(error, see_describe(mirror));
-    } else {
-        job.waits_for(error, see_describe(mirror));
-    }
+/// Returns why a job of a mirror does not advance.
+pub(super) fn obstacle(error: &Error, mirror: &str) -> Obstacle {
+    Obstacle { needs_operator: needs_operator(error), ..Obstacle::passing(error, see_describe(mirror)) }
 }
 
 #[cfg(test)]
@@ -83,7 +79,7 @@ mod tests {
         let jobs = Jobs::with_time(Monotonic::default);
         let stuck_after = |code: ErrorCode| {
             let job = jobs.track(Kind::Mirror, "the topics of m");
-            report(&check("DescribeAcls", code.code()).expect_err("an error code"), &job, "m");
+            job.report(Some(obstacle(&check("DescribeAcls", code.code()).expect_err("an error code"), "m")));
             jobs.stuck().pop().map(|stuck| stuck.cause)
         };
         assert_eq!(stuck_after(ErrorCode::RequestTimedOut), None);

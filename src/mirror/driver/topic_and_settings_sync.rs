@@ -5,7 +5,7 @@ use super::Mirrors;
 use super::commands::submit;
 use super::mirror_on_shard::Running;
 use super::source_client::{Listing, Source};
-use super::source_error::{needs_operator, report};
+use super::source_error::{needs_operator, obstacle};
 use super::stuck_partitions::see_describe;
 use crate::first_few;
 use crate::reversal::reversed_at_source;
@@ -135,7 +135,7 @@ impl Mirrors {
         if link.state == LinkState::Active {
             let left = self.follow((&running.name, link), (&running.source, &cluster), surveyor, is_full).await?;
             match left.failures.iter().find(|failure| needs_operator(failure)).or(left.failures.first()) {
-                Some(failure) => report(failure, job, &running.name),
+                Some(failure) => job.report(Some(obstacle(failure, &running.name))),
                 // Other rounds leave out what may have failed.
                 None if is_full => match left.undecided.first().or(left.schemas.as_ref()) {
                     Some(why) => job.blocked(why, see_describe(&running.name)),

@@ -23,7 +23,7 @@ use coreline_config::share_keys::DEAD_LETTER_ENABLE;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::Offset;
 use coreline_formats::protocol::share::call::{APPEND, ShareCallRequest};
-use coreline_jobs::{Job, Kind};
+use coreline_jobs::{Job, Kind, Obstacle, Rounds};
 use coreline_store::{Isolation, ReadError, ReadRequest};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -59,6 +59,18 @@ const fn is_about_content(code: ErrorCode) -> bool {
     )
 }
 
+/// Returns why letters are not written. `is_lasting` tells that many attempts have failed.
+fn obstacle(CommandError { code, message }: &CommandError, is_lasting: bool) -> Obstacle {
+    if is_about_content(*code) {
+        let cause = format!("the dead-letter topic refuses even a letter without a copy: {message}");
+        Obstacle::lasting(cause, "correct its settings, or remove errors.deadletterqueue.topic.name from the group")
+    } else if is_lasting && *code == ErrorCode::InvalidTopicException {
+        Obstacle::lasting(message, "correct that, or remove errors.deadletterqueue.topic.name from the group")
+    } else {
+        Obstacle::passing(message, "check that the dead-letter topic and this partition are available")
+    }
+}
+
 impl Shares {
     /// Runs as long as the queue.
     pub(super) async fn write_dead_letters(self: &Rc<Self>, queue: &Queue) {
@@ -70,7 +82,8 @@ impl Shares {
     async fn keep_writing(self: &Rc<Self>, queue: &Queue) {
         let subject = format!("{} of group {}", self.name_of(queue.id), queue.group);
         let job = self.shard.jobs.track(Kind::DeadLetters, subject);
-        let (mut attempt, mut backoff, mut warned_ms) = (Attempt::Many, BACKOFF, None);
+        let mut rounds = Rounds::every(&self.shard.runtime, Duration::ZERO).with_backoff(BACKOFF);
+        let (mut attempt, mut warned_ms) = (Attempt::Many, None);
         loop {
             if !queue.is_any_dead() {
                 job.idle();
@@ -79,39 +92,21 @@ impl Shares {
             job.working();
             match self.write_batch(queue, attempt, &job).await {
                 Ok(()) => {
-                    job.advanced();
-                    (attempt, backoff) = (Attempt::Many, BACKOFF);
+                    rounds.report(&job, None);
+                    attempt = Attempt::Many;
                 }
                 Err(error) if is_about_content(error.code) && attempt != Attempt::HeadersOnly => {
                     attempt = if attempt == Attempt::Many { Attempt::One } else { Attempt::HeadersOnly };
                     self.shard.runtime.yield_now().await;
                 }
                 Err(error) => {
-                    let is_lasting = backoff.is_at_longest();
-                    if is_about_content(error.code) {
-                        job.blocked(
-                            format_args!(
-                                "the dead-letter topic refuses even a letter without a copy: {}",
-                                error.message
-                            ),
-                            "correct its settings, or remove errors.deadletterqueue.topic.name from the group",
-                        );
-                    } else if is_lasting && error.code == ErrorCode::InvalidTopicException {
-                        job.blocked(
-                            &error.message,
-                            "correct that, or remove errors.deadletterqueue.topic.name from the group",
-                        );
-                    } else {
-                        job.waits_for(
-                            &error.message,
-                            "check that the dead-letter topic and this partition are available",
-                        );
-                    }
+                    let is_lasting = rounds.is_failure_lasting();
+                    rounds.report(&job, Some(obstacle(&error, is_lasting)));
                     if is_lasting && warned_ms.is_none_or(|warned_ms| self.now_ms() - warned_ms >= WARNED_EVERY_MS) {
                         warned_ms = Some(self.now_ms());
                         tracing::warn!(group = %queue.group, "failed to write dead letters; will retry: {}", error.message);
                     }
-                    self.shard.runtime.sleep(backoff.next_pause()).await;
+                    rounds.pause().await;
                     // The topic may have been repaired meanwhile, so the refusals before prove nothing.
                     attempt = Attempt::Many;
                 }

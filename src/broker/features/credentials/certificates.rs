@@ -1,18 +1,20 @@
 //! Warns of certificates that expire soon, in `coreline status` and in the log.
 
+use coreline_jobs::Rounds;
 use coreline_mirror::tls_of_source;
 use coreline_node::Shard;
 use coreline_node::security::tls::{ExpiryWatch, MirrorExpiryWatch, expiry_warnings};
 use coreline_security::certificate_expiry::WARNING_KIND;
+use std::rc::Rc;
 use std::time::Duration;
 
 /// The time between two looks at the files.
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Never returns.
-pub(super) async fn watch(shard: &Shard) {
-    let (watch, mut logged) = (ExpiryWatch::default(), Vec::new());
-    let mut of_mirrors = MirrorExpiryWatch::default();
+pub(super) async fn watch(shard: Rc<Shard>) {
+    let (watch, mut of_mirrors) = (ExpiryWatch::default(), MirrorExpiryWatch::default());
+    let mut rounds = Rounds::every(&shard.runtime, INTERVAL);
     loop {
         if let Some(expiries) = watch.look(&shard.config, &shard.helpers).await {
             let now = shard.runtime.wall_ms() / 1000;
@@ -21,13 +23,9 @@ pub(super) async fn watch(shard: &Shard) {
             let mirrors = links.filter_map(|(name, link)| Some((name, tls_of_source(&shard.config, &link.access)?)));
             warnings.extend(of_mirrors.warnings(mirrors.collect(), &shard.helpers, now).await);
             // The text changes once a day.
-            warnings
-                .iter()
-                .filter(|warning| !logged.contains(*warning))
-                .for_each(|warning| tracing::warn!("{warning}"));
-            logged.clone_from(&warnings);
+            rounds.warn(warnings.clone());
             shard.jobs.set_warnings(WARNING_KIND, warnings);
         }
-        shard.runtime.sleep(INTERVAL).await;
+        rounds.pause().await;
     }
 }

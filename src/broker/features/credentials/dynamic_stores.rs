@@ -2,10 +2,11 @@
 //! or trust a CA that was removed.
 
 use coreline_config::dynamic_stores::listener_of;
-use coreline_jobs::{Job, Kind};
+use coreline_jobs::{Job, Kind, Obstacle};
 use coreline_node::Shard;
 use coreline_node::security::tls::StoreState;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ const NEXT_STEP: &str =
     "correct the file or the setting; until then, the broker uses the stores that it has loaded last";
 
 /// Never returns.
-pub(super) async fn watch(shard: &Shard) {
+pub(super) async fn watch(shard: Rc<Shard>) {
     let mut watched: BTreeMap<String, (Job, StoreState)> = BTreeMap::new();
     loop {
         let own = shard.image().broker_configs.get(&Some(shard.node_id())).cloned().unwrap_or_default();
@@ -32,10 +33,7 @@ pub(super) async fn watch(shard: &Shard) {
             let last = std::mem::take(state);
             // Without a helper thread, the report stays as it is.
             let Ok(renewed) = shard.helpers.run(move || last.renewed(&config, &listener, &own)).await else { continue };
-            match &renewed.failure {
-                Some(why) => job.blocked(why, NEXT_STEP),
-                None => job.idle(),
-            }
+            job.report(renewed.failure.as_ref().map(|why| Obstacle::lasting(why, NEXT_STEP)));
             *state = renewed;
         }
         shard.runtime.sleep(INTERVAL).await;
