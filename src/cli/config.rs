@@ -2,10 +2,12 @@
 
 mod changes;
 mod cluster_facts;
+mod former_retention;
 pub(super) mod founding_marker;
 mod in_effect;
 pub(super) mod load;
 pub(super) mod node_settings;
+mod own_node;
 mod preview;
 #[cfg(feature = "uring")]
 pub(super) mod reload;
@@ -14,7 +16,7 @@ mod volumes;
 pub(super) mod zookeeper;
 
 use crate::client_security;
-use cluster_facts::ClusterFacts;
+use cluster_facts::{ClusterFacts, TIMEOUT};
 use coreline_client::ClusterAccess;
 use coreline_config::{Explained, Origin, Override, Unused, unused_settings};
 use coreline_node::fatal::ExitReason;
@@ -24,9 +26,6 @@ use preview::Preview;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Duration;
-
-const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Check and explain the settings of a node.
 #[derive(Debug, clap::Args)]
@@ -40,9 +39,10 @@ enum Action {
     /// Validate the configuration: print why the node would not start, settings that have no effect, and its role in its
     /// cluster. Before an upgrade, run it with the new binary, which also prints what will change.
     ///
-    /// It compares the settings with the metadata in the node's data directory, if it can read that. The exit code is 0 if they
-    /// are valid, 2 if they are not, and 1 if the cluster of --bootstrap-server does not tell what is needed. Only startup checks
-    /// that certificates, directories, ports and cores are usable.
+    /// It compares the settings with the metadata in the node's data directory, if it can read that. A node of an earlier release
+    /// is asked on its own listener if a protected topic depends on its retention. The exit code is 0 if the settings are valid, 2
+    /// if they are not or that node does not tell, and 1 if the cluster of --bootstrap-server does not tell what is needed. Only
+    /// startup checks that certificates, directories, ports and cores are usable.
     Check {
         #[command(flatten)]
         settings: SettingsArgs,
@@ -96,7 +96,7 @@ pub(crate) fn run(args: &ConfigArgs) -> ExitCode {
             };
             let node_id = config.as_ref().ok().map(|config| config.node_id);
             let found = match bootstrap_server.as_ref().zip(node_id).map(ask).transpose() {
-                Ok(asked) => Findings::of(&loaded, settings.node.file(), asked),
+                Ok(asked) => Findings::of(&loaded, settings.node.file(), asked, client),
                 Err(why) => return super::finish(Err(why)),
             };
             let printed = print(if settings.json { found.json() } else { found.text() });
@@ -143,7 +143,12 @@ struct Findings<'a> {
 }
 
 impl<'a> Findings<'a> {
-    fn of(loaded: &'a Loaded, file: Option<&Path>, asked: Option<ClusterFacts>) -> Self {
+    fn of(
+        loaded: &'a Loaded,
+        file: Option<&Path>,
+        asked: Option<ClusterFacts>,
+        client: &client_security::ConfigArgs,
+    ) -> Self {
         let Loaded { settings, config, other_variables, open_secrets, mistyped, of_volumes, misplaced } = loaded;
         let mistyped = mistyped.iter().map(ToString::to_string).chain(of_volumes.iter().cloned());
         let config = match config {
@@ -166,7 +171,7 @@ impl<'a> Findings<'a> {
         let is_founder = config.founded_cluster().is_some() && founding_marker::is_usable(file);
         let format =
             (config.quorum.needs_others() && !is_founder && !is_formatted(&config.data_dir)).then(|| advice.to_owned());
-        let Preview { refusals, notes, changes } = Preview::of(config, asked);
+        let Preview { refusals, notes, changes } = Preview::of(config, asked, client);
         Self {
             errors: misplaced.iter().cloned().chain(refusals).collect(),
             changes,
@@ -312,7 +317,7 @@ mod tests {
     }
 
     fn checked(loaded: &Loaded) -> String {
-        Findings::of(loaded, None, None).text()
+        Findings::of(loaded, None, None, &client_security::ConfigArgs::default()).text()
     }
 
     #[test]
@@ -369,7 +374,8 @@ mod tests {
     #[test]
     fn programs_can_read_a_check() {
         let found = |overrides: &[(&str, &str)]| -> serde_json::Value {
-            serde_json::from_str(&Findings::of(&loaded(overrides), None, None).json()).expect("JSON")
+            let client = client_security::ConfigArgs::default();
+            serde_json::from_str(&Findings::of(&loaded(overrides), None, None, &client).json()).expect("JSON")
         };
         let valid = found(&[("num.io.threads", "8")]);
         assert_eq!((&valid["valid"], &valid["errors"]), (&true.into(), &serde_json::json!([])));

@@ -47,8 +47,8 @@ if [ -d /run/systemd/system ]; then
     setpriv --reuid coreline --regid coreline --init-groups coreline config check --config /etc/coreline/server.properties); then
     mkdir -p %{dropins}
     printf '[Unit]\nRefuseManualStop=yes\n' > %{dropins}/upgrade-refused.conf
-    echo "coreline is not restarted, because 'coreline config check' has failed. Correct /etc/coreline/server.properties, and" \
-      "then run 'systemctl restart coreline'." >&2
+    echo "coreline is not restarted, because 'sudo coreline config check --config /etc/coreline/server.properties' has" \
+      "failed. Do what its errors say, and then run 'systemctl restart coreline'." >&2
   fi
   systemctl daemon-reload || true
 fi

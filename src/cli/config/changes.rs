@@ -52,7 +52,8 @@ fn value<'a>(config: &'a BrokerConfig, facts: &'a ClusterFacts, key: &str) -> Op
     facts.stored.get(key).map(String::as_str).or_else(|| config.explicit(key))
 }
 
-fn named(all: &[String], separator: &str) -> String {
+/// Lists the first few names.
+pub(super) fn named(all: &[String], separator: &str) -> String {
     let more = (all.len() > NAMED_MAX).then(|| format!("and {} more", all.len() - NAMED_MAX));
     joined(all.iter().take(NAMED_MAX).map(|one| printable(one)).chain(more), separator)
 }

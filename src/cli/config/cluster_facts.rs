@@ -6,6 +6,7 @@
 //! | the brokers | a login that may describe the cluster | all but the id of the encryption key, the trash, and nodes that are down or only controllers |
 //!
 //! Both only gather facts. The [preview](super::preview) draws every conclusion, so it does not depend on the source.
+//! Without the brokers, it asks the [node itself](super::own_node) for what an earlier release has not left in the directory.
 
 use crate::log::data_dir::{META_PROPERTIES, METADATA, names, read_if_there, topics};
 use coreline_client::acls::acls_of;
@@ -29,7 +30,10 @@ use coreline_formats::{Error, failure};
 use coreline_security::{Acl, keyring};
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+/// How long a broker may take to accept a connection, and to respond.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 const TOPICS_PER_REQUEST: usize = 500;
 
 /// See the [module](self).
@@ -46,8 +50,10 @@ pub(super) struct ClusterFacts {
     pub(super) stored: BTreeMap<String, String>,
     /// Those for this broker; empty if it is down and its metadata were not read.
     pub(super) stored_for_node: BTreeMap<String, String>,
-    /// The [note](retention_note) of the defaults that the node has applied last; `None` if neither it nor its directory tells.
+    /// The [note](retention_note) in the node's directory, of the defaults that it has applied last with this release.
     pub(super) retention_note: Option<Vec<u8>>,
+    /// The same for the running node, or why it has not told; `None` if it was not asked, or its directory is up to date.
+    pub(super) running_retention: Option<Result<String, Error>>,
     /// True if the cluster was asked, and the node is one of its brokers, but does not run.
     pub(super) is_down: bool,
     /// The topics' own settings: at least the protection, and those that decide which records they keep.
@@ -86,6 +92,7 @@ impl ClusterFacts {
         };
         Ok(Some(Self {
             retention_note: read_if_there(&config.data_dir.join(RETENTION_FILE)).ok().flatten(),
+            running_retention: None,
             is_down: false,
             topic_settings: topic_settings(&image).map(|(name, own)| (name.to_owned(), own.clone())).collect(),
             id: found.cluster_id,
@@ -149,8 +156,7 @@ impl ClusterFacts {
         let too_old = old.map(|(node, _)| Blocker::OldBroker(BrokerId(node.id)).to_string()).collect();
         let mirrors = mirrors::describe(&mut client, "").map_err(|why| why.about("the mirrors"))?;
         let own = nodes.iter().zip(&told).find(|(node, _)| node.id == node_id);
-        let running = own.map(|(_, own)| BrokerConfig::from_settings(own.defaults.retention_of_file()));
-        let running = running.transpose().map_err(|_| failure!("broker {node_id}: its retention is invalid"))?;
+        let running = own.map(|(_, own)| note_of(&own.defaults, node_id)).transpose()?;
         let stored_for_node = own.map(|(_, own)| own.stored.clone()).unwrap_or_default();
         let is_down = own.is_none() && registered.contains(&node_id);
         let is_encrypted = !told.is_empty() && told.iter().all(|broker| broker.has_key);
@@ -166,7 +172,8 @@ impl ClusterFacts {
             brokers: registered,
             stored,
             stored_for_node,
-            retention_note: running.as_ref().map(|running| retention_note(running).into_bytes()),
+            retention_note: None,
+            running_retention: if is_down { Some(Err(failure!("broker {node_id} is down"))) } else { running.map(Ok) },
             is_down,
             mirrors: mirrors.into_iter().map(|mirror| mirror.name).collect(),
             missing_levels,
@@ -194,10 +201,11 @@ impl ClusterFacts {
         };
         let too_old = if own.too_old.is_empty() { self.too_old } else { own.too_old };
         let stored_for_node = if self.is_down { own.stored_for_node } else { self.stored_for_node };
-        let retention_note = own.retention_note.or(self.retention_note);
+        let retention_note = own.retention_note;
+        let running_retention = self.running_retention.filter(|_| own.is_older || retention_note.is_none());
         // Brokers do not list the topics in the trash.
         let topic_settings = own.topic_settings.into_iter().chain(self.topic_settings).collect();
-        Self { protections, too_old, stored_for_node, retention_note, topic_settings, ..self }
+        Self { protections, too_old, stored_for_node, retention_note, running_retention, topic_settings, ..self }
     }
 
     pub(super) fn each_topic(&self) -> impl Iterator<Item = TopicSettings<'_>> {
@@ -243,6 +251,12 @@ impl Told {
             stored,
         })
     }
+}
+
+/// Returns the [note](retention_note) that a broker would write which has told these settings.
+pub(super) fn note_of(defaults: &BrokerDefaults, node_id: i32) -> Result<String, Error> {
+    let running = BrokerConfig::from_settings(defaults.retention_of_file());
+    running.map(|running| retention_note(&running)).map_err(|_| failure!("broker {node_id}: its retention is invalid"))
 }
 
 fn values_from(source: Source, result: &DescribeConfigsResult) -> impl Iterator<Item = (String, String)> {

@@ -1,12 +1,13 @@
 //! Says what the startup of a node with valid settings would do. Each check is a call of the function that startup calls.
 
 use super::changes::changes;
-use super::cluster_facts::ClusterFacts;
-use super::{in_effect, zookeeper};
+use super::cluster_facts::{ClusterFacts, TIMEOUT};
+use super::{former_retention, in_effect, own_node, zookeeper};
+use crate::client_security::ConfigArgs;
 use crate::kerberos_environment;
 use coreline_client::now_ms;
 use coreline_cluster::controller::required_levels::RELEASE;
-use coreline_cluster::protections::{check_retention_of, check_without_store};
+use coreline_cluster::protections::check_without_store;
 use coreline_config::BrokerConfig;
 use coreline_config::shared_defaults;
 use coreline_formats::Error;
@@ -24,8 +25,9 @@ pub(super) struct Preview {
 }
 
 impl Preview {
-    /// `asked` is what the running cluster has told. `config` inherits defaults, as at startup.
-    pub(super) fn of(config: &BrokerConfig, asked: Option<ClusterFacts>) -> Self {
+    /// `asked` is what the running cluster has told. Without that, the node itself may be asked, with the settings of `client`.
+    /// `config` inherits defaults, as at startup.
+    pub(super) fn of(config: &BrokerConfig, asked: Option<ClusterFacts>, client: &ConfigArgs) -> Self {
         let mut preview = Self::default();
         let zookeeper = preview.passed(zookeeper::check(config));
         preview.notes.extend(zookeeper.flatten());
@@ -35,7 +37,7 @@ impl Preview {
         let own = preview.passed(ClusterFacts::read(config)).flatten();
         let facts = match asked {
             Some(asked) => Some(asked.with(own)),
-            None => own,
+            None => own.map(|own| with_running_retention(own, config, client)),
         };
         if let Some(facts) = facts {
             preview.compare(config, &facts);
@@ -57,15 +59,7 @@ impl Preview {
         if config.quorum.is_broker && !config.has_object_store() {
             self.passed(check_without_store(facts.each_topic()));
         }
-        let note = facts.retention_note.as_deref();
-        self.passed(check_retention_of(facts.each_topic(), facts.dynamic(), config, note));
-        if facts.is_down && note.is_none() && facts.topics.values().any(|is_protected| *is_protected) {
-            self.refusals.push(format!(
-                "broker {} is down, so the check cannot tell whether this file deletes records of protected topics sooner than \
-                 before. Check while it runs with its former file",
-                config.node_id
-            ));
-        }
+        self.passed(former_retention::check(config, facts));
         let waits =
             |old: &String| format!("this node would serve nothing until all others run {RELEASE} or later. {old}");
         self.refusals.extend(facts.too_old.iter().map(waits));
@@ -79,17 +73,44 @@ impl Preview {
     }
 }
 
+/// Asks a broker that has last run an earlier release for its retention, if a protected topic depends on that.
+fn with_running_retention(mut own: ClusterFacts, config: &BrokerConfig, client: &ConfigArgs) -> ClusterFacts {
+    if own.is_older && config.quorum.is_broker && !former_retention::dependent_topics(config, &own).is_empty() {
+        let asked = client.options(TIMEOUT).and_then(|options| own_node::retention(config, &own.id, &options));
+        own.running_retention = Some(asked);
+    }
+    own
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use coreline_config::deletion::PROTECTION;
+    use std::collections::BTreeMap;
+
+    fn with_topic(is_protected: bool) -> ClusterFacts {
+        let own = BTreeMap::from([(PROTECTION.to_owned(), is_protected.to_string())]);
+        ClusterFacts { topic_settings: [("t".to_owned(), own)].into(), ..ClusterFacts::default() }
+    }
 
     #[test]
     fn the_retention_of_a_broker_that_is_down_is_not_guessed() {
         for (is_down, is_protected) in [(true, true), (true, false), (false, true)] {
-            let topics = [("t".to_owned(), is_protected)].into();
+            let running_retention = is_down.then(|| Err(Error::from("broker 1 is down")));
             let mut preview = Preview::default();
-            preview.compare(&BrokerConfig::default(), &ClusterFacts { is_down, topics, ..ClusterFacts::default() });
+            preview.compare(&BrokerConfig::default(), &ClusterFacts { running_retention, ..with_topic(is_protected) });
             assert_eq!(preview.refusals.iter().any(|why| why.contains("is down")), is_down && is_protected);
+        }
+    }
+
+    #[test]
+    fn only_a_node_of_an_earlier_release_with_a_protected_topic_is_asked() {
+        // The question fails before any connection.
+        let config = BrokerConfig::of(&[("listeners", "PLAINTEXT://127.0.0.1:0")]);
+        for (is_older, is_protected) in [(true, true), (true, false), (false, true)] {
+            let own = ClusterFacts { is_older, ..with_topic(is_protected) };
+            let facts = with_running_retention(own, &config, &ConfigArgs::default());
+            assert_eq!(facts.running_retention.is_some(), is_older && is_protected);
         }
     }
 }

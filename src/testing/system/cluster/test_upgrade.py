@@ -19,6 +19,7 @@ from system.kubernetes import load
 
 OLD = os.path.abspath(os.environ.get("CORELINE_OLD_BIN", ""))
 NODES = 1, 2, 3
+PROTECTED, LOWERED = "coreline.deletion.protection=true", "--override=log.retention.hours=1"
 
 pytestmark = [
     pytest.mark.long(minutes=2),
@@ -104,6 +105,81 @@ def applications(operator, settings):
     assert [problem for client in everyone for problem in client.problems] == []
     reads = [read for reader in readers for read in reader.reads]
     assert check(History(writer.writes + last.writes, writer.transactions, reads, topics={}, told={}, led=set())) == []
+
+
+@pytest.fixture
+def old(home, binary):
+    """A single node of the previous release that is not started yet."""
+    node = Node(home, "node", SMALL_MEMORY, f"listeners=PLAINTEXT://127.0.0.1:{reserve_ports()}", "log.retention.hours=2000", binary=OLD)
+    yield node
+    node.end()
+
+
+def errors(node, *flags):
+    """Without flags, this is the check that the packages run."""
+    done = attempt(BINARY, "config", "check", "--config", node.config, "--json", *flags)
+    found = json.loads(done.stdout)["errors"]
+    assert done.returncode == (2 if found else 0), done.stderr
+    return found
+
+
+def test_the_check_asks_the_node_for_the_retention_of_a_protected_topic(old):
+    old.start().run("topic", "create", "orders", "--config", PROTECTED)
+    assert errors(old) == []
+    [error] = errors(old, LOWERED)
+    assert "log.retention.ms=7200000000" in error and "'orders' is protected" in error
+
+    old.stop()
+    [error] = errors(old)
+    assert "cannot tell" in error and ": orders." in error
+    assert errors(old, "--override=log.retention.hours=-1") == [], "that deletes nothing"
+    old.binary = BINARY
+    old.start().stop()
+    assert errors(old) == []
+
+    # The downgrade leaves the note of 2000 hours.
+    old.binary = OLD
+    old.configure("log.retention.hours=3000")
+    old.start().configure("log.retention.hours=2000")
+    [error] = errors(old)
+    assert "log.retention.ms=10800000000" in error and errors(old, "--bootstrap-server", old.address) == [error]
+
+
+def test_the_check_does_not_believe_another_cluster_on_the_port(old, home):
+    old.start().run("topic", "create", "orders", "--config", PROTECTED)
+    old.stop()
+    other = Node(home, "other", SMALL_MEMORY, f"listeners=PLAINTEXT://{old.address}", "log.retention.hours=1", binary=OLD)
+    try:
+        other.start()
+        [error] = errors(old, LOWERED)
+        assert "another cluster" in error
+    finally:
+        other.end()
+
+
+def test_the_check_needs_a_login_only_for_a_topic_that_depends_on_the_file(old, home):
+    module = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="example"'
+    client = home / "client.properties"
+    client.write_text(f"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={module};\n")
+    login = "--command-config", client
+    old.configure(
+        f"listeners=SASL_PLAINTEXT://127.0.0.1:{reserve_ports()}",
+        "sasl.enabled.mechanisms=PLAIN",
+        f'listener.name.sasl_plaintext.plain.sasl.jaas.config={module} user_admin="example";',
+    )
+    old.start().run("topic", "create", "clicks", *login)
+    old.run("topic", "create", "ledger", "--config", PROTECTED, "--config", "retention.ms=-1", *login)
+    assert errors(old, LOWERED) == []
+    old.stop()
+    assert errors(old, LOWERED) == []
+
+    old.start().run("topic", "create", "orders", "--config", PROTECTED, *login)
+    [error] = errors(old)
+    assert ": orders." in error and f"`--bootstrap-server {old.address}`" in error and "--command-config" in error
+    for flags in login, (*login, "--bootstrap-server", old.address):
+        assert errors(old, *flags) == []
+        [error] = errors(old, LOWERED, *flags)
+        assert "log.retention.ms=7200000000" in error
 
 
 def test_a_cluster_with_default_settings(home, binary):
