@@ -3,6 +3,7 @@
 mod applications;
 mod group_offsets;
 mod progress;
+mod tiered_copies;
 
 use crate::admin::raise_level;
 use crate::auditor::LATEST;
