@@ -25,6 +25,7 @@
 //! | `owner`, `ownership_check`, `witnesses` | which incarnation of the cluster owns the store, and how a broker makes sure of that |
 //! | `shard`, `host` | [`Tiers`], the state of one shard; its interface to the local logs and the metadata |
 //! | `manifest_loading`, `manifest_rebuild` | adapt the stored manifest to the leader's log; rebuild it from the objects |
+//! | `outdated_manifests` | refuses a manifest from before another incarnation had the partition |
 //! | `lost_offsets` | makes reads fail at offsets without a known object, and reports them |
 //! | `saved_start` | keeps the log start offset for a rebuild |
 //! | `manifest_writer` | the work of one pass; fencing, and writes of the manifest |
@@ -60,6 +61,7 @@ mod manifest_writer;
 mod missing_objects;
 mod object_format;
 mod orphaned_objects;
+mod outdated_manifests;
 mod owner;
 mod ownership_check;
 pub mod rehearsal;

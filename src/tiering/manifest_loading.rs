@@ -3,7 +3,9 @@
 //!
 //! | the manifest | the leader |
 //! | --- | --- |
+//! | is from before the partition last changed incarnations | [refuses](crate::outdated_manifests) it |
 //! | is that of another incarnation | returns to the one that its own incarnation last had, or begins anew if it had none |
+//! | is that of an earlier incarnation, and its own has none saved | rebuilds it before it serves records from it |
 //! | is that of a later incarnation, and whether its own had one is unknown | takes the offsets before its log for lost |
 //! | is that of an earlier generation | begins anew, and sets the records aside while kept backups need them |
 //! | is missing, or older than the local log start | adds the objects that it does not name, and marks the offsets that none has as lost |
@@ -70,9 +72,14 @@ impl Tiers {
             // Without the manifest, the log would silently begin at its local start.
             return Err(standing.refusal(me, self.bucket.cluster_id()).expect("it is not the cluster's store"));
         }
+        let was_never_restored = matches!(standing, Standing::Owned(owner) if owner.last_restore == 0);
+        if let Some(stored) = stored.as_ref().filter(|_| !was_never_restored) {
+            self.bucket.refuse_outdated(led.id, stored).await?;
+        }
         // Read after the manifest, so that the log has all that another shard has uploaded in this epoch.
         let (mut local, leadership, epoch) = (self.local(led).await?, self.leadership(led)?, led.term.epoch);
         let superseded = stored.clone().filter(|stored| restore_of(stored.metadata_index) != me.restore);
+        let is_of_earlier = superseded.as_ref().is_some_and(|other| restore_of(other.metadata_index) < me.restore);
         let known = led.manifest.borrow().as_ref().map_or(0, |known| known.sequence);
         let sequence = stored.as_ref().map_or(0, |stored| stored.sequence).max(known);
         // The objects from this sequence number on may be missing from the manifest.
@@ -120,9 +127,11 @@ impl Tiers {
             }
             Some(stored) if is_in_use(&stored, &leadership)? => {
                 view.manifest = stored;
-                let lacks_records = is_inherited && view.manifest.end < local.start;
-                if lacks_records || !view.manifest.covers(local.start) || local.end < view.manifest.end {
-                    let from = if is_inherited && !lacks_records { sequence } else { unnamed_from };
+                // This incarnation need not descend from that one. A rebuild from all objects is refused if that matters.
+                let may_be_other_history = is_of_earlier && view.manifest.start < local.start;
+                let needs_all = is_inherited && (view.manifest.end < local.start || may_be_other_history);
+                if needs_all || !view.manifest.covers(local.start) || local.end < view.manifest.end {
+                    let from = if is_inherited && !needs_all { sequence } else { unnamed_from };
                     self.rebuild(led, &mut view, &local, from).await?;
                     local = self.local(led).await?;
                 }

@@ -74,7 +74,7 @@ impl Bucket {
     /// tiered storage was disabled and enabled again.
     ///
     /// # Errors
-    /// The store cannot be read.
+    /// The store cannot be read, or `stored` is from before the partition last changed incarnations.
     pub async fn manifest_of_backup(
         &self,
         id: PartitionId,
@@ -84,6 +84,7 @@ impl Bucket {
         if stored.closed_ms.is_some() {
             return Ok(stored);
         }
+        self.refuse_outdated(id, &stored).await?;
         let mut saved = None;
         if restore_of(stored.metadata_index) != origin.restore {
             saved = self.saved_manifest(id, origin.restore).await?;

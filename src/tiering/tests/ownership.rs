@@ -277,6 +277,111 @@ fn an_earlier_restore_of_the_same_backup_does_not_prevent_a_rebuild() {
     }
 }
 
+/// One version of the manifest, as a versioned bucket keeps it.
+struct ManifestCopy {
+    key: String,
+    object: (Bytes, u64),
+}
+
+impl ManifestCopy {
+    fn of(single: &Single) -> Self {
+        let key = single.tiers.bucket.key(partition(0), "manifest");
+        let object = single.bucket.borrow().objects[&key].clone();
+        Self { key, object }
+    }
+
+    fn put_back(&self, single: &Single) {
+        single.bucket.borrow_mut().objects.insert(self.key.clone(), self.object.clone());
+    }
+
+    /// Puts it back, and checks that the next leader refuses it and changes nothing. Returns that leader.
+    fn check_refused(&self, single: &Single) -> Single {
+        self.put_back(single);
+        let (before, leader) = (single.bucket.borrow().objects.clone(), single.restart());
+        (0..8).for_each(|time| leader.broker.append(time));
+        leader.clean_up_for(10);
+        assert!(matches!(leader.read_all(), Err(TierError::Blocked { .. })), "{:?}", leader.read_all());
+        assert!(leader.problems().contains(&self.key), "{}", leader.problems());
+        assert_eq!(leader.bucket.borrow().objects, before);
+        leader
+    }
+}
+
+/// Lets the next leader upload new batches.
+fn upload(single: &Single, batches: i64) {
+    let leader = single.restart();
+    (0..batches).for_each(|time| leader.broker.append(time));
+    leader.clean_up_for(5);
+}
+
+#[test]
+fn no_manifest_from_before_the_second_restore_is_served() {
+    for (version, new_batches) in (0..3).flat_map(|version| [(version, 0), (version, 8)]) {
+        let production = Single::new(1, 0..16, small_options());
+        let mut copies = vec![ManifestCopy::of(&production)];
+        let first = restore(&production);
+        copies.push(ManifestCopy::of(&first));
+        upload(&first, 8);
+        copies.push(ManifestCopy::of(&first));
+        // It has production's records at 16..32, where the last copy has those of the first restore.
+        let second = restore_until(&production, 2, 32);
+        upload(&second, new_batches);
+        let newest = ManifestCopy::of(&second);
+        let leader = copies[version].check_refused(&second);
+        newest.put_back(&leader);
+        leader.clean_up_for(5);
+        assert_eq!(leader.read_all(), Ok((0, leader.broker.between(0, leader.broker.end()))));
+        assert_eq!(leader.problems(), "");
+    }
+}
+
+#[test]
+fn an_own_manifest_from_before_the_store_was_given_back_is_refused_until_it_is_deleted() {
+    let production = Single::new(1, 0..16, small_options());
+    let restored = restore(&production);
+    upload(&restored, 16);
+    let copy = ManifestCopy::of(&restored);
+    // Production uploads 32..48, which a rebuild from the copy would put in the place of the restored cluster's records.
+    for owner in [&production, &restored] {
+        take_over(owner);
+        upload(owner, 8);
+    }
+    let leader = lose_the_manifest(&copy.check_refused(&restored));
+    assert_eq!((leader.read_all(), leader.problems()), (Ok((0, leader.broker.between(0, 80))), String::new()));
+}
+
+#[test]
+fn a_restore_refuses_a_manifest_from_before_the_last_one() {
+    let production = Single::new(1, 0..16, small_options());
+    let copy = ManifestCopy::of(&production);
+    upload(&restore(&production), 8);
+    copy.put_back(&production);
+    let before = production.bucket.borrow().objects.clone();
+    for restore in [0, 1] {
+        let backup = (Origin { restore, generation: 0 }, 32);
+        let rewind = production.tiers.bucket.rewind(partition(0), backup, LeaderEpoch(200_000), 2 * RESTORED);
+        assert!(matches!(production.world.block_on(rewind), Err(TierError::Blocked { .. })));
+    }
+    assert_eq!(production.bucket.borrow().objects, before);
+}
+
+/// The store is the same as if the restore had failed between its two writes.
+#[test]
+fn a_manifest_that_was_saved_and_not_replaced_is_used() {
+    for is_given_back in [false, true] {
+        let production = Single::new(1, 0..16, small_options());
+        let copy = ManifestCopy::of(&production);
+        let restored = restore(&production);
+        copy.put_back(&production);
+        let owner = if is_given_back { &production } else { &restored };
+        take_over(owner);
+        let leader = owner.restart();
+        leader.clean_up_for(5);
+        assert_eq!(leader.read_all(), Ok((0, leader.broker.between(0, leader.broker.end()))));
+        assert_eq!(leader.problems(), "");
+    }
+}
+
 #[test]
 fn records_that_a_restore_brings_back_from_chunks_are_not_listed_as_set_aside() {
     // The chunks have the offsets 16 to 21. With an earlier epoch, an unclean election has replaced them since.
