@@ -50,7 +50,7 @@ pub trait OtherApis: std::fmt::Debug {
 
 /// The coordinators of one shard.
 #[derive(Clone, Debug)]
-pub struct Coordinators {
+pub struct ShardCoordinators {
     /// The coordinator of groups.
     pub groups: Rc<Groups>,
     /// The coordinator of transactions.
@@ -69,7 +69,7 @@ pub struct Dispatcher {
     /// The shard's part of each feature.
     pub features: Rc<Features>,
     produce: ProduceHandler,
-    coordinators: Coordinators,
+    coordinators: ShardCoordinators,
     heavy: HeavyRequests,
     others: Rc<dyn OtherApis>,
 }
@@ -79,10 +79,11 @@ impl Dispatcher {
     /// too. Call this once per shard: the handlers subscribe to events of the store.
     pub fn start<O: OtherApis + 'static>(
         shard: Rc<Shard>,
-        start_others: impl FnOnce(&Coordinators) -> (Rc<Features>, O),
+        start_others: impl FnOnce(&ShardCoordinators) -> (Rc<Features>, O),
     ) -> (Rc<Self>, Rc<O>) {
         let fetch = FetchHandler::new(Rc::clone(&shard));
-        let coordinators = Coordinators { groups: groups::start(&shard), transactions: transactions::start(&shard) };
+        let coordinators =
+            ShardCoordinators { groups: groups::start(&shard), transactions: transactions::start(&shard) };
         let replication = Replication::start(&shard);
         let (features, others) = start_others(&coordinators);
         let others = Rc::new(others);
