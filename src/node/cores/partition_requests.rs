@@ -17,8 +17,8 @@ use coreline_monitoring::latency::Stage;
 use coreline_security::time_quota::TimeQuota;
 use coreline_shards::{ReplyTo, ShardId};
 use coreline_store::{
-    Append, AppendError, AppendOrigin, CommitTimes, OffsetFound, OffsetQuery, ReadError, TxnAppend, TxnMarker,
-    TxnProducer, TxnState, UntilCommitted,
+    Append, AppendError, AppendOrigin, OffsetFound, OffsetQuery, ReadError, TxnAppend, TxnMarker, TxnProducer,
+    TxnState, UntilCommitted,
 };
 use futures_util::future::{Either, join_all, ready, select};
 use futures_util::{FutureExt, StreamExt, stream};
@@ -74,25 +74,13 @@ pub(crate) fn append(
         }
     };
     async move {
-        let outcomes = outcomes.await;
-        let mut last = CommitTimes::default();
-        let mut results = Vec::with_capacity(outcomes.len());
-        results.extend(outcomes.into_iter().map(|outcome| {
-            outcome.map(|(appended, times)| {
-                let replicated = last.replicated.max(times.replicated);
-                if times.done >= last.done {
-                    last = times;
-                }
-                last.replicated = replicated;
-                appended
-            })
-        }));
+        let mut results = outcomes.await;
         for (at, start) in tiered_starts {
-            if let Some(Ok(appended)) = results.get_mut(at) {
+            if let Some(Ok((appended, _))) = results.get_mut(at) {
                 appended.log_start_offset = start;
             }
         }
-        AppendReply { results, shard: shard_id, arrived, times: last }
+        AppendReply { results, shard: shard_id, arrived }
     }
 }
 

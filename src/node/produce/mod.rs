@@ -40,7 +40,7 @@ use coreline_security::acl_binding::Operation;
 use coreline_security::time_quota::TimeQuota;
 use coreline_security::{Resource, Rights};
 use coreline_shards::{CallPermit, PostPermit, ShardId};
-use coreline_store::{Acks, AppendError, Appended, CommitTimes, UntilCommitted};
+use coreline_store::{Acks, CommitTimes, Committed, UntilCommitted};
 use futures_util::future::LocalBoxFuture;
 use out_of_order_sequence::GapCheck;
 use producer_weight::Weight;
@@ -596,7 +596,7 @@ fn errors_of(topics: &[TopicOutcome]) -> impl Iterator<Item = ErrorCode> {
 
 /// Adds the stages of an append to a request's timeline. `received` is when the reply arrived, if from another shard.
 fn mark_append(timeline: &mut Timeline, reply: &AppendReply, received: Option<Monotonic>) {
-    let CommitTimes { entered, began, done, group, partitions, bytes, .. } = reply.times;
+    let CommitTimes { entered, began, done, replicated, group, partitions, bytes } = reply.times();
     // On this shard, the time until the append is work of the handler: it may have waited for the coordinator of a transaction.
     timeline.mark(if received.is_some() { Stage::Hop } else { Stage::Handle }, reply.arrived.nanos);
     timeline.mark(Stage::Intake, entered.nanos);
@@ -606,13 +606,13 @@ fn mark_append(timeline: &mut Timeline, reply: &AppendReply, received: Option<Mo
         let nanos = done.nanos - began.nanos;
         timeline.waited_on(Flush { shard: reply.shard.0, group, partitions, bytes, nanos });
     }
-    timeline.mark(Stage::Replicas, reply.times.replicated.nanos);
+    timeline.mark(Stage::Replicas, replicated.nanos);
     timeline.mark(Stage::Hop, received.unwrap_or_default().nanos);
 }
 
-fn set_outcome(outcome: &mut PartitionOutcome, result: &Result<Appended, AppendError>) {
+fn set_outcome(outcome: &mut PartitionOutcome, result: &Committed) {
     match result {
-        Ok(appended) => {
+        Ok((appended, _)) => {
             outcome.base_offset = appended.base_offset.0;
             outcome.log_append_time_ms = appended.log_append_time_ms;
             outcome.log_start_offset = appended.log_start_offset.0;

@@ -6,7 +6,7 @@ use coreline_formats::protocol::compact_topic::JournalErasure;
 use coreline_io::Monotonic;
 use coreline_shards::ShardId;
 use coreline_store::{
-    Acks, AppendError, Appended, CommitTimes, CompactionState, DiskWaits, EpochEnd, Isolation, OffsetFound,
+    Acks, AppendError, CommitTimes, Committed, CompactionState, DiskWaits, EpochEnd, Isolation, OffsetFound,
     OffsetQuery, ProducerInfo, ReadError, ReadRequest, ReadResult, TxnMarker, TxnProducer, TxnState, VerificationGuard,
 };
 use std::time::Duration;
@@ -171,11 +171,24 @@ pub struct ShardRead {
 #[derive(Debug)]
 pub struct AppendReply {
     /// One for each batch.
-    pub results: Vec<Result<Appended, AppendError>>,
+    pub results: Vec<Committed>,
     /// The shard that owns the partitions.
     pub shard: ShardId,
     /// When the request reached that shard.
     pub arrived: Monotonic,
-    /// The times of the batch that was committed last.
-    pub times: CommitTimes,
+}
+
+impl AppendReply {
+    /// Returns the times of the batch that was committed last, and when the other replicas had all batches.
+    pub(crate) fn times(&self) -> CommitTimes {
+        let mut last = CommitTimes::default();
+        let mut replicated = Monotonic::default();
+        for (_, times) in self.results.iter().flatten() {
+            replicated = replicated.max(times.replicated);
+            if times.done >= last.done {
+                last = *times;
+            }
+        }
+        CommitTimes { replicated, ..last }
+    }
 }
