@@ -190,7 +190,7 @@ impl Service for Dispatcher {
 
     async fn handle(
         &self,
-        context: RequestContext,
+        mut context: RequestContext,
         body: BytesMut,
         memory: &mut Reservation,
     ) -> Result<Handled, Close> {
@@ -218,7 +218,7 @@ impl Service for Dispatcher {
         if waits == Waits::Minutes {
             memory.release();
         }
-        let timeline = RequestTimeline::new(context.timeline, stage, context.client());
+        let timeline = RequestTimeline::new(*context.timeline, stage, context.client());
         // Boxed: the futures of the handlers are large, and a connection is idle most of the time.
         let bytes = body.len();
         let handler: LocalBoxFuture<'_, _> = match api {
@@ -236,6 +236,7 @@ impl Service for Dispatcher {
             false => handling.await?,
             true => Box::pin(self.heavy.run_sized(&self.shard.runtime, bytes, waits != Waits::No, handling)).await?,
         };
-        Ok(Handled::Ready(TimedResponse { frame, timeline: timeline.get() }))
+        *context.timeline = timeline.get();
+        Ok(Handled::Ready(TimedResponse { frame, timeline: context.timeline }))
     }
 }

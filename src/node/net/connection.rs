@@ -353,7 +353,7 @@ impl<S: Stream> Connection<S> {
             if frames.reads() > reads {
                 read_at = now;
             }
-            let mut timeline = shard.latencies.begin(read_at);
+            let mut timeline = Box::new(shard.latencies.begin(read_at));
             timeline.mark(Stage::Queue, now.nanos);
             let result = self.serve_request(shard, frames, frame, timeline, core_nanos.get()).await;
             self.busy.set(false);
@@ -474,7 +474,7 @@ impl<S: Stream> Connection<S> {
         shard: &Environment<V>,
         frames: &mut FrameReader,
         frame: Frame,
-        mut timeline: Timeline,
+        mut timeline: Box<Timeline>,
         core_nanos: u64,
     ) -> Result<Option<(QuotaKey, Duration)>, End> {
         let runtime = &shard.runtime;

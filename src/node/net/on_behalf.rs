@@ -95,7 +95,7 @@ pub(crate) fn answer_counted<'a, V: Service>(
         }
         let client = session.client(&request);
         let session = Rc::new(RefCell::new(session));
-        let timeline = Timeline::unstamped();
+        let timeline = Box::new(Timeline::unstamped());
         let context =
             RequestContext { request, session, timeline, rights: rights.clone(), usage, presence: Presence::default() };
         let handled = service.handle(context, bytes, memory).await?;

@@ -25,7 +25,7 @@ pub(crate) struct Sent {
     /// The request.
     pub info: RequestInfo,
     /// All latency stages.
-    pub timeline: Timeline,
+    pub timeline: Box<Timeline>,
     /// The size of the response on the wire.
     pub bytes: usize,
 }
@@ -289,7 +289,7 @@ mod tests {
             assert_eq!(pipeline.push(response, info, memory.reserve_small(10)).now_or_never(), Some(true));
         };
         let answer = || -> Result<TimedResponse, Close> {
-            Ok(TimedResponse { frame: ResponseFrame::default(), timeline: Timeline::unstamped() })
+            Ok(TimedResponse { frame: ResponseFrame::default(), timeline: Box::new(Timeline::unstamped()) })
         };
 
         let mut next = pin!(pipeline.next());

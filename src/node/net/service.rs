@@ -38,7 +38,7 @@ pub struct TimedResponse {
     /// Nothing is sent if the frame has no parts.
     pub frame: ResponseFrame,
     /// The stages until the response was ready.
-    pub timeline: Timeline,
+    pub timeline: Box<Timeline>,
 }
 
 impl TimedResponse {

@@ -152,8 +152,9 @@ pub struct RequestContext {
     pub request: Request,
     /// The connection's session. Hold no borrow across an await.
     pub session: Rc<RefCell<Session>>,
-    /// The latency stages so far.
-    pub timeline: Timeline,
+    /// The latency stages so far. In a box, because the context and the response pass through many futures, each of which
+    /// would copy them.
+    pub timeline: Box<Timeline>,
     /// What the client may do. Each handler asks here before it does anything, or tells that something exists.
     pub rights: Rights,
     /// What the request uses of the client's quotas.

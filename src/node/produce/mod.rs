@@ -21,7 +21,7 @@ use crate::cores::partition_requests::append;
 use crate::cores::remote_appends::RemoteAppends;
 use crate::cores::resolve::{Resolved, led_partition};
 use crate::net::request_memory::Reservation;
-use crate::net::{Close, Handled, RequestContext, TimedResponse};
+use crate::net::{Close, Handled, PendingResponse, RequestContext, TimedResponse};
 use crate::requests::current_leaders::tell_producer;
 use crate::write_refusals::{Writer, refusal_of_topic};
 use batch_memory::separate_batches;
@@ -177,6 +177,33 @@ pub(crate) struct TargetOutcome {
     received: Option<Monotonic>,
 }
 
+impl TargetOutcome {
+    /// Returns when the last stage of the appends ended.
+    fn ended(&self) -> Monotonic {
+        self.received.unwrap_or_else(|| {
+            let CommitTimes { entered, done, replicated, .. } = self.reply.times();
+            self.reply.arrived.max(entered).max(done).max(replicated)
+        })
+    }
+
+    /// Adds the stages of the appends to the timeline of their request.
+    fn add_stages(&self, timeline: &mut Timeline) {
+        let Self { reply, received } = self;
+        let CommitTimes { entered, began, done, replicated, group, partitions, bytes } = reply.times();
+        // On this shard, the time until the append is work of the handler: it may have waited for the coordinator of a transaction.
+        timeline.mark(if received.is_some() { Stage::Hop } else { Stage::Handle }, reply.arrived.nanos);
+        timeline.mark(Stage::Intake, entered.nanos);
+        timeline.mark(Stage::Journal, began.nanos);
+        timeline.mark(Stage::Device, done.nanos);
+        if done > began {
+            let nanos = done.nanos - began.nanos;
+            timeline.waited_on(Flush { shard: reply.shard.0, group, partitions, bytes, nanos });
+        }
+        timeline.mark(Stage::Replicas, replicated.nanos);
+        timeline.mark(Stage::Hop, received.unwrap_or_default().nanos);
+    }
+}
+
 /// The batches for one target, which are queued or on their way to its shard.
 pub(crate) struct PendingAppend {
     /// The place of each batch in the response.
@@ -269,7 +296,7 @@ impl ProduceHandler {
             None => appends,
         };
         let responder = Responder { shard: Rc::clone(&self.shard), listener, request, acks, gaps, weight };
-        Ok(Handled::Pending(Box::pin(responder.respond(outcomes, appends, timeline))))
+        Ok(Handled::Pending(responder.respond(outcomes, appends, timeline)))
     }
 
     /// Waits while one of the partitions moves to another shard, and looks up the shards again afterwards. The connection
@@ -537,45 +564,52 @@ struct Responder {
 }
 
 impl Responder {
-    /// Waits for all appends and builds the response.
-    async fn respond(
+    /// Returns the response, which waits for all appends. This is no `async fn`, whose future would hold each argument twice.
+    fn respond(
         self,
         mut outcomes: Vec<TopicOutcome>,
         appends: Vec<PendingAppend>,
-        timeline: Timeline,
-    ) -> Result<TimedResponse, Close> {
-        // Shards work in parallel: the timeline of the slowest counts.
-        let mut slowest = timeline;
-        for PendingAppend { places, outcome } in appends {
-            let Some(TargetOutcome { reply, received }) = outcome.await else {
-                for place in places {
-                    place.outcome(&mut outcomes).error = ErrorCode::NotLeaderOrFollower;
+        mut timeline: Box<Timeline>,
+    ) -> PendingResponse {
+        Box::pin(async move {
+            // Shards work in parallel: the stages of the slowest count.
+            let mut slowest: Option<TargetOutcome> = None;
+            for PendingAppend { places, outcome } in appends {
+                let Some(of_target) = outcome.await else {
+                    for place in places {
+                        place.outcome(&mut outcomes).error = ErrorCode::NotLeaderOrFollower;
+                    }
+                    continue;
+                };
+                assert_eq!(of_target.reply.results.len(), places.len(), "a result for each batch");
+                for (place, result) in places.iter().zip(&of_target.reply.results) {
+                    set_outcome(place.outcome(&mut outcomes), result);
                 }
-                continue;
-            };
-            assert_eq!(reply.results.len(), places.len(), "a result for each batch");
-            for (place, result) in places.into_iter().zip(&reply.results) {
-                set_outcome(place.outcome(&mut outcomes), result);
+                if slowest.as_ref().is_none_or(|slowest| of_target.ended() > slowest.ended()) {
+                    slowest = Some(of_target);
+                }
             }
-            let mut of_shard = timeline;
-            mark_append(&mut of_shard, &reply, received);
-            if of_shard.ended() > slowest.ended() {
-                slowest = of_shard;
+            if let Some(slowest) = slowest {
+                slowest.add_stages(&mut timeline);
             }
-        }
-        if errors_of(&outcomes).next().is_some() {
-            // In a box: otherwise the future of each request would have room for it.
-            Box::pin(self.gaps.make_retriable_unless_leader(&self.shard, &mut outcomes)).await;
-            errors_of(&outcomes).for_each(|code| self.shard.meters.count_error(ApiKey::Produce, code));
-        }
+            if errors_of(&outcomes).next().is_some() {
+                // In a box: otherwise the future of each request would have room for it.
+                Box::pin(self.gaps.make_retriable_unless_leader(&self.shard, &mut outcomes)).await;
+                errors_of(&outcomes).for_each(|code| self.shard.meters.count_error(ApiKey::Produce, code));
+            }
+            self.encode(&mut outcomes).map(|frame| TimedResponse { frame, timeline })
+        })
+    }
+
+    fn encode(&self, outcomes: &mut [TopicOutcome]) -> Result<ResponseFrame, Close> {
         if self.acks == 0 {
-            close_if_failed(&outcomes)?;
-            return Ok(TimedResponse { frame: ResponseFrame::default(), timeline: slowest });
+            close_if_failed(outcomes)?;
+            return Ok(ResponseFrame::default());
         }
-        let leaders = tell_producer(&self.shard, self.listener, self.request.header.api_version, &mut outcomes);
-        let mut frame = produce::encode(&self.request, &outcomes, &leaders);
+        let leaders = tell_producer(&self.shard, self.listener, self.request.header.api_version, outcomes);
+        let mut frame = produce::encode(&self.request, outcomes, &leaders);
         self.weight.record_response(&self.shard, &self.request, &mut frame);
-        Ok(TimedResponse { frame, timeline: slowest })
+        Ok(frame)
     }
 }
 
@@ -592,22 +626,6 @@ fn close_if_failed(outcomes: &[TopicOutcome]) -> Result<(), Close> {
 
 fn errors_of(topics: &[TopicOutcome]) -> impl Iterator<Item = ErrorCode> {
     topics.iter().flat_map(|topic| &topic.partitions).map(|outcome| outcome.error).filter(|code| code.is_error())
-}
-
-/// Adds the stages of an append to a request's timeline. `received` is when the reply arrived, if from another shard.
-fn mark_append(timeline: &mut Timeline, reply: &AppendReply, received: Option<Monotonic>) {
-    let CommitTimes { entered, began, done, replicated, group, partitions, bytes } = reply.times();
-    // On this shard, the time until the append is work of the handler: it may have waited for the coordinator of a transaction.
-    timeline.mark(if received.is_some() { Stage::Hop } else { Stage::Handle }, reply.arrived.nanos);
-    timeline.mark(Stage::Intake, entered.nanos);
-    timeline.mark(Stage::Journal, began.nanos);
-    timeline.mark(Stage::Device, done.nanos);
-    if done > began {
-        let nanos = done.nanos - began.nanos;
-        timeline.waited_on(Flush { shard: reply.shard.0, group, partitions, bytes, nanos });
-    }
-    timeline.mark(Stage::Replicas, replicated.nanos);
-    timeline.mark(Stage::Hop, received.unwrap_or_default().nanos);
 }
 
 fn set_outcome(outcome: &mut PartitionOutcome, result: &Committed) {
