@@ -76,12 +76,12 @@ impl Latencies {
     /// Records a request of `peer` that was answered. `stall` gives the longest time that one task held the core meanwhile.
     pub fn record(
         &self,
-        info: RequestInfo,
+        info: &RequestInfo,
         peer: SocketAddr,
         timeline: &Timeline,
         stall: impl FnOnce() -> Option<Stall>,
     ) {
-        let RequestInfo { key, version, correlation_id, client_id, .. } = info;
+        let RequestInfo { key, version, correlation_id, ref client_id, .. } = *info;
         *self.answered.borrow_mut().entry(key).or_default() += 1;
         if !self.stages.get() {
             return;

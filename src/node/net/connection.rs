@@ -22,9 +22,9 @@
 use super::disconnect_detection::Presence;
 use super::frames::{Frame, FrameError, FrameReader, Peer};
 use super::max_connections::ConnectionSlot;
-use super::request_memory::{RequestMemory, Reservation};
+use super::request_memory::RequestMemory;
 use super::response_order::{Pipeline, Sent};
-use super::service::{Close, Handled, PendingResponse, Responded, Service, TimedResponse};
+use super::service::{Close, Handled, Responded, Service, TimedResponse};
 use super::session::{RequestContext, Session};
 use crate::cores::connection_hand_over::{ConnectionMover, Served};
 use crate::cores::connection_steering::Steering;
@@ -542,12 +542,16 @@ impl<S: Stream> Connection<S> {
             Handled::Ready(response) if self.pipeline.unfinished() == 0 => {
                 // How long the client takes to read the response must not keep request memory reserved.
                 drop(memory);
-                self.write_response(shard, response, info, &usage).await?;
+                self.write_response(shard, response, &info, &usage).await?;
             }
-            Handled::Ready(response) => {
-                self.push_response(shard, Box::pin(std::future::ready(Ok(response))), info, memory).await?;
+            handled => {
+                if self.writer.borrow().is_none() {
+                    self.start_writer(shard);
+                }
+                if !self.pipeline.push(handled.into_pending(), info, memory).await {
+                    return Err(End::Closed);
+                }
             }
-            Handled::Pending(response) => self.push_response(shard, response, info, memory).await?,
         }
         let throttled = self.session.borrow_mut().throttled_for.take().map(|wait| (QuotaKey::ProducerByteRate, wait));
         Ok(usage.wait().into_iter().chain(throttled).max_by_key(|(_, wait)| *wait))
@@ -586,12 +590,12 @@ impl<S: Stream> Connection<S> {
         &self,
         shard: &Environment<V>,
         response: TimedResponse,
-        info: RequestInfo,
+        info: &RequestInfo,
         usage: &Usage,
     ) -> Result<(), End> {
         assert_eq!(self.pipeline.unfinished(), 0, "responses are written in the order of their requests");
         let runtime = &shard.runtime;
-        let len = response.checked_len(&info)?;
+        let len = response.checked_len(info)?;
         let TimedResponse { frame, mut timeline } = response;
         let is_counted = frame.parts.len() > 1 || len >= COUNTED_BYTES;
         let _counted = is_counted.then(|| shard.memory.count_response(len));
@@ -607,7 +611,7 @@ impl<S: Stream> Connection<S> {
         let now = runtime.now();
         self.last_active.set(now);
         timeline.mark(Stage::Send, now.nanos);
-        self.count_traffic(&shard.meters, now, &info, len);
+        self.count_traffic(&shard.meters, now, info, len);
         shard.latencies.record(info, self.peer(), &timeline, || longest_stall(runtime, &timeline));
         Ok(())
     }
@@ -657,26 +661,18 @@ impl<S: Stream> Connection<S> {
         }
     }
 
-    async fn push_response<V: Service>(
-        self: &Rc<Self>,
-        shard: &Environment<V>,
-        response: PendingResponse,
-        info: RequestInfo,
-        memory: Reservation,
-    ) -> Result<(), End> {
-        if self.writer.borrow().is_none() {
-            let connection = Rc::clone(self);
-            let runtime = shard.runtime.clone();
-            let latencies = Rc::clone(&shard.latencies);
-            let meters = Rc::clone(&shard.meters);
-            let security = Arc::clone(&shard.security);
-            // The task ends when the pipeline is closed.
-            let writer = shard.runtime.spawn(V::GROUP, "connection-writer", async move {
-                connection.write_responses(runtime, latencies, meters, security).await;
-            });
-            self.writer.replace(Some(writer));
-        }
-        if self.pipeline.push(response, info, memory).await { Ok(()) } else { Err(End::Closed) }
+    /// Starts the task that writes pending responses. It ends when the pipeline is closed.
+    #[cold]
+    fn start_writer<V: Service>(self: &Rc<Self>, shard: &Environment<V>) {
+        let connection = Rc::clone(self);
+        let runtime = shard.runtime.clone();
+        let latencies = Rc::clone(&shard.latencies);
+        let meters = Rc::clone(&shard.meters);
+        let security = Arc::clone(&shard.security);
+        let writer = shard.runtime.spawn(V::GROUP, "connection-writer", async move {
+            connection.write_responses(runtime, latencies, meters, security).await;
+        });
+        self.writer.replace(Some(writer));
     }
 
     async fn write_responses(
@@ -686,12 +682,12 @@ impl<S: Stream> Connection<S> {
         meters: Rc<Meters>,
         security: Arc<ServerSecurity>,
     ) {
-        let on_written = |now, sent: Vec<Sent>| {
+        let on_written = |now, sent: &[Sent]| {
             self.last_active.set(now);
             let peer = self.peer();
             for Sent { info, timeline, bytes } in sent {
-                self.count_traffic(&meters, now, &info, bytes);
-                latencies.record(info, peer, &timeline, || longest_stall(&runtime, &timeline));
+                self.count_traffic(&meters, now, info, *bytes);
+                latencies.record(info, peer, timeline, || longest_stall(&runtime, timeline));
             }
         };
         match self.pipeline.write(&self.stream, || runtime.now(), on_written).await {

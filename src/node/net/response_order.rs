@@ -9,6 +9,7 @@ use coreline_io::sync::Notify;
 use coreline_io::{IoResult, Monotonic, Stream};
 use coreline_monitoring::latency::{Stage, Timeline};
 use futures_util::FutureExt;
+use smallvec::SmallVec;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -126,7 +127,7 @@ impl Pipeline {
         &self,
         stream: &S,
         now: impl Fn() -> Monotonic,
-        on_written: impl Fn(Monotonic, Vec<Sent>),
+        on_written: impl Fn(Monotonic, &[Sent]),
     ) -> IoResult<Result<(), Close>> {
         while let Some(mut first) = self.next().await {
             let Some(response) = self.ready(&mut first.response).await else {
@@ -150,7 +151,7 @@ impl Pipeline {
                     at = now();
                     ready.mark(Stage::Send, at);
                 }
-                on_written(at, ready.sent);
+                on_written(at, &ready.sent);
             }
             self.unfinished.set(self.unfinished.get() - count);
             self.finished.notify_all();
@@ -224,7 +225,7 @@ impl Pipeline {
 struct Ready {
     parts: VecDeque<Bytes>,
     bytes: usize,
-    sent: Vec<Sent>,
+    sent: SmallVec<Sent, 1>,
 }
 
 impl Ready {

@@ -63,6 +63,16 @@ pub enum Handled {
     Pending(PendingResponse),
 }
 
+impl Handled {
+    /// Returns the response as one that can wait behind others.
+    pub(super) fn into_pending(self) -> PendingResponse {
+        match self {
+            Self::Ready(response) => Box::pin(std::future::ready(Ok(response))),
+            Self::Pending(response) => response,
+        }
+    }
+}
+
 /// What a connection has done with a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Responded {
