@@ -479,7 +479,9 @@ impl Api {
     }
 
     fn entry(number: i16) -> Option<&'static Self> {
-        APIS.binary_search_by_key(&number, |api| api.key as i16).ok().map(|i| &APIS[i])
+        // The first keys have no gaps, and Produce and Fetch are among them.
+        let in_place = APIS.get(number as usize).filter(|api| api.key as i16 == number);
+        in_place.or_else(|| APIS.binary_search_by_key(&number, |api| api.key as i16).ok().map(|i| &APIS[i]))
     }
 
     fn with_same_key(&self) -> impl Iterator<Item = &'static Self> {

@@ -136,6 +136,14 @@ impl Request {
     /// # Errors
     /// A request that cannot be answered.
     pub fn parse(frame: &mut BytesMut) -> Result<Self, HeaderError> {
+        Self::parse_of_client(frame, None)
+    }
+
+    /// As [`Self::parse`], on a connection whose client has used `known_id` before. A request with the same id shares it.
+    ///
+    /// # Errors
+    /// A request that cannot be answered.
+    pub fn parse_of_client(frame: &mut BytesMut, known_id: Option<&Arc<str>>) -> Result<Self, HeaderError> {
         let mut reader = Reader::new(frame);
         let api_key = reader.i16("api key")?;
         let api_version = reader.i16("api version")?;
@@ -151,8 +159,7 @@ impl Request {
             };
         }
         let client_id = match reader.string_length(false, "client id")? {
-            // As in Kafka, one in another encoding, such as Latin-1, is no reason to refuse the client.
-            Some(len) => Some(Arc::from(String::from_utf8_lossy(reader.take(len, "client id")?))),
+            Some(len) => Some(decode_client_id(reader.take(len, "client id")?, known_id)),
             None => None,
         };
         reader.skip_tags(api.flexible(api_version))?;
@@ -168,6 +175,14 @@ impl Request {
     /// Returns true if the response's version is flexible: it has compact types and tagged fields.
     pub fn flexible(&self) -> bool {
         self.api.flexible(self.response_version())
+    }
+}
+
+fn decode_client_id(bytes: &[u8], known: Option<&Arc<str>>) -> Arc<str> {
+    match known {
+        Some(known) if known.as_bytes() == bytes => Arc::clone(known),
+        // As in Kafka, one in another encoding, such as Latin-1, is no reason to refuse the client.
+        _ => Arc::from(String::from_utf8_lossy(bytes)),
     }
 }
 
@@ -333,6 +348,19 @@ mod tests {
         let mut frame = BytesMut::from(&b"\0\x03\0\x01\0\0\0\x05\0\x04B\xfcrobody"[..]);
         let request = Request::parse(&mut frame).expect("a header");
         assert_eq!((request.header.client_id.as_deref(), &frame[..]), (Some("B\u{fffd}ro"), &b"body"[..]));
+    }
+
+    #[test]
+    fn a_known_client_id_is_shared_only_by_requests_that_have_it() {
+        let known: Arc<str> = Arc::from("app");
+        let id_of = |id: &[u8]| {
+            let mut frame = BytesMut::from(&b"\0\x03\0\x01\0\0\0\x05"[..]);
+            frame.put_slice(id);
+            Request::parse_of_client(&mut frame, Some(&known)).expect("a header").header.client_id
+        };
+        assert!(id_of(b"\0\x03app").is_some_and(|id| Arc::ptr_eq(&id, &known)));
+        assert_eq!(id_of(b"\0\x03apt").as_deref(), Some("apt"));
+        assert_eq!(id_of(b"\xff\xff"), None);
     }
 
     #[test]

@@ -485,7 +485,8 @@ impl<S: Stream> Connection<S> {
             let message = Message::BareToken(bytes.freeze());
             return Box::pin(self.log_in(shard, gate, message)).await.map(|()| None);
         }
-        let request = Request::parse(&mut bytes).map_err(Close::because)?;
+        let request =
+            Request::parse_of_client(&mut bytes, self.session.borrow().client_id.as_ref()).map_err(Close::because)?;
         let key = request.api.key;
         let info = RequestInfo::of(&request, SIZE_LEN + size);
         if self.session.borrow().client_id.is_none() {
