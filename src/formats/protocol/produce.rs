@@ -12,6 +12,7 @@ use super::wire::{DecodeError, Reader, put_length, put_no_tags, put_nullable_str
 use crate::error_code::ErrorCode;
 use crate::ids::TopicId;
 use bytes::{Buf, BufMut, BytesMut};
+use smallvec::SmallVec;
 use std::ops::Range;
 
 /// A Produce request.
@@ -35,7 +36,7 @@ pub struct ProduceTopic {
     /// The topic's id, from version 13 on.
     pub id: TopicId,
     /// The topic's partitions.
-    pub partitions: Vec<ProducePartition>,
+    pub partitions: SmallVec<ProducePartition, 1>,
 }
 
 /// Records for one partition.
@@ -69,7 +70,7 @@ pub fn parse(request: &Request, mut body: BytesMut) -> Result<ProduceRequest, De
     Ok(produce)
 }
 
-type RecordRanges = Vec<Option<Range<usize>>>;
+type RecordRanges = SmallVec<Option<Range<usize>>, 1>;
 
 /// Reads the request without its records, and finds the position of the records of each partition.
 fn skeleton(
@@ -81,21 +82,25 @@ fn skeleton(
     let acks = reader.i16("acks")?;
     let timeout_ms = reader.i32("timeout_ms")?;
     let mut ranges = RecordRanges::new();
-    let mut topics = Vec::new();
     // As in other requests: each element takes more memory here than in the frame.
     let mut elements_left = ELEMENTS_MAX;
     let mut limited = |count: usize| {
         elements_left = elements_left.checked_sub(count).ok_or(DecodeError::Elements { max: ELEMENTS_MAX })?;
-        Ok::<_, DecodeError>(0..count)
+        Ok::<_, DecodeError>(count)
     };
-    for _ in limited(reader.array(flexible, "topic_data")?)? {
+    let topic_count = limited(reader.array(flexible, "topic_data")?)?;
+    let mut topics = Vec::with_capacity(topic_count);
+    for _ in 0..topic_count {
         let mut topic = ProduceTopic::default();
         if version >= 13 {
             topic.id = TopicId(reader.uuid("topic_id")?);
         } else {
             topic.name = reader.string(flexible, "topic name")?.to_owned();
         }
-        for _ in limited(reader.array(flexible, "partition_data")?)? {
+        let partition_count = limited(reader.array(flexible, "partition_data")?)?;
+        topic.partitions.reserve(partition_count);
+        ranges.reserve(partition_count);
+        for _ in 0..partition_count {
             topic.partitions.push(ProducePartition { index: reader.i32("partition index")?, records: None });
             ranges.push(reader.nullable_bytes(flexible, "records")?);
             reader.skip_tags(flexible)?;

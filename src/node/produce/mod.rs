@@ -46,6 +46,7 @@ use out_of_order_sequence::GapCheck;
 use producer_weight::Weight;
 use schema_writes::{SchemaBatches, record_after};
 use small_map::SmallMap;
+use smallvec::SmallVec;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -115,6 +116,12 @@ impl Place {
     }
 }
 
+/// The places of the batches for one target. Small requests are the most frequent, and most have one batch.
+type Places = SmallVec<Place, 1>;
+
+/// The appends of a request, one for each target.
+type PendingAppends = SmallVec<PendingAppend, 1>;
+
 /// The records of a request by their target.
 #[derive(Default)]
 pub(crate) struct RoutedBatches {
@@ -122,13 +129,13 @@ pub(crate) struct RoutedBatches {
     /// The memory of the batches that wait for other replicas. It is free again once they are committed on this broker.
     memory: Option<Rc<Reservation>>,
     /// What a client writes to the topics of the schema registry.
-    schemas: SchemaBatches,
+    schemas: Option<SchemaBatches>,
 }
 
 /// The records for one target. Both lists have the same order and length.
 #[derive(Default)]
 pub(crate) struct TargetBatches {
-    pub(crate) places: Vec<Place>,
+    pub(crate) places: Places,
     pub(crate) batches: Vec<PartitionBatch>,
 }
 
@@ -207,14 +214,14 @@ impl TargetOutcome {
 /// The batches for one target, which are queued or on their way to its shard.
 pub(crate) struct PendingAppend {
     /// The place of each batch in the response.
-    places: Vec<Place>,
+    places: Places,
     /// Gives `None` if the node stops.
     outcome: LocalBoxFuture<'static, Option<TargetOutcome>>,
 }
 
 impl PendingAppend {
     /// Wraps an append on this shard.
-    fn local(places: Vec<Place>, appending: impl Future<Output = AppendReply> + 'static) -> Self {
+    fn local(places: Places, appending: impl Future<Output = AppendReply> + 'static) -> Self {
         Self {
             places,
             outcome: Box::pin(async move { Some(TargetOutcome { reply: appending.await, received: None }) }),
@@ -273,10 +280,10 @@ impl ProduceHandler {
         // Without a clone of the image: all shards would write to its counter with each request.
         let route = |image: &ClusterImage| (self.route(image, produce, &rights, checks, note_write), image.index);
         let ((mut outcomes, mut routed), image_index) = self.shard.controller.look(route);
-        let schemas = (!routed.schemas.is_empty())
-            .then(|| Box::new((Actor::from(session.borrow().client(&request)), std::mem::take(&mut routed.schemas))));
+        let schemas =
+            routed.schemas.take().map(|batches| Box::new((Actor::from(session.borrow().client(&request)), batches)));
         // Held until all shards have their batches.
-        let (mut routed, _permit) = self.enter_gate(routed).await;
+        let _permit = self.enter_gate(&mut routed).await;
         routed.take_memory(memory);
         for (target, batches) in routed.by_target.iter() {
             session.borrow_mut().touched.add(target.shard, batches.places.len());
@@ -289,7 +296,7 @@ impl ProduceHandler {
                 // In a box: otherwise the future of each request would have space for it.
                 Box::pin(self.append_in_transaction(&id, version, rule, routed, &mut outcomes, &mut timeline)).await
             }
-            None => self.append(rule, routed, &mut timeline).await,
+            None => self.append(rule, &mut routed, &mut timeline).await,
         };
         let appends = match schemas.map(|found| *found) {
             Some((actor, batches)) => record_after(&self.shard, &actor, batches, appends),
@@ -301,14 +308,14 @@ impl ProduceHandler {
 
     /// Waits while one of the partitions moves to another shard, and looks up the shards again afterwards. The connection
     /// reads no other request meanwhile, so its requests keep their order.
-    async fn enter_gate(&self, mut routed: RoutedBatches) -> (RoutedBatches, GatePermit) {
+    async fn enter_gate(&self, routed: &mut RoutedBatches) -> GatePermit {
         let gate = &self.shard.gate;
         loop {
             let ids = routed.by_target.values().flat_map(|target| target.batches.iter().map(|batch| batch.id));
             let moving = { ids }.find(|id| gate.is_closed(*id));
-            let Some(moving) = moving else { return (routed, gate.enter()) };
+            let Some(moving) = moving else { return gate.enter() };
             gate.wait_until_open(moving).await;
-            routed = routed.reroute(&self.shard, &self.shard.image());
+            *routed = std::mem::take(routed).reroute(&self.shard, &self.shard.image());
         }
     }
 
@@ -355,7 +362,7 @@ impl ProduceHandler {
                         is_written = true;
                         let place = Place { topic: topic_at, partition: partition_at };
                         if has_schemas {
-                            routed.schemas.insert(place, records.to_vec());
+                            routed.schemas.get_or_insert_default().insert(place, records.to_vec());
                         }
                         routed
                             .by_target
@@ -401,9 +408,9 @@ impl ProduceHandler {
     pub(crate) async fn append(
         &self,
         rule: AckRule,
-        mut routed: RoutedBatches,
+        routed: &mut RoutedBatches,
         timeline: &mut Timeline,
-    ) -> Vec<PendingAppend> {
+    ) -> PendingAppends {
         let runtime = &self.shard.runtime;
         let mut now = runtime.now();
         timeline.mark(Stage::Parse, now.nanos);
@@ -417,18 +424,18 @@ impl ProduceHandler {
             timeline.mark(Stage::Hop, now.nanos);
         }
         let now_ms = runtime.wall_ms();
-        let by_target = std::mem::take(&mut routed.by_target);
         let mut permits = permits.into_iter();
-        let send = |(target, TargetBatches { places, batches }): (Target, TargetBatches)| -> PendingAppend {
+        let mut appends = PendingAppends::new();
+        for (target, TargetBatches { places, batches }) in std::mem::take(&mut routed.by_target) {
             let request = rule.request(target, now_ms, batches);
             let until_committed = routed.until_committed(target);
-            if target.shard == self.shard.id {
-                return PendingAppend::local(places, append(&self.shard, request, now, until_committed));
-            }
-            let permit = permits.next().expect("one for each other shard");
-            PendingAppend { places, outcome: self.send(permit, request, until_committed) }
-        };
-        let appends = by_target.into_iter().map(send).collect();
+            appends.push(if target.shard == self.shard.id {
+                PendingAppend::local(places, append(&self.shard, request, now, until_committed))
+            } else {
+                let permit = permits.next().expect("one for each other shard");
+                PendingAppend { places, outcome: self.send(permit, request, until_committed) }
+            });
+        }
         assert!(permits.next().is_none(), "each permit was for one of the targets");
         appends
     }
@@ -568,7 +575,7 @@ impl Responder {
     fn respond(
         self,
         mut outcomes: Vec<TopicOutcome>,
-        appends: Vec<PendingAppend>,
+        appends: PendingAppends,
         mut timeline: Box<Timeline>,
     ) -> PendingResponse {
         Box::pin(async move {

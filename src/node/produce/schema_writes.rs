@@ -1,6 +1,6 @@
 //! Logs and audits the changes that a client makes by writing to the topics of the schema registry.
 
-use super::{PendingAppend, Place};
+use super::{PendingAppend, PendingAppends, Place};
 use crate::Shard;
 use crate::security::audit;
 use coreline_audit::schema_records::changes_of;
@@ -17,8 +17,8 @@ pub(super) fn record_after(
     shard: &Rc<Shard>,
     actor: &Actor,
     mut batches: SchemaBatches,
-    appends: Vec<PendingAppend>,
-) -> Vec<PendingAppend> {
+    appends: PendingAppends,
+) -> PendingAppends {
     let watch = |PendingAppend { places, outcome }: PendingAppend| {
         let own: Vec<_> =
             places.iter().enumerate().filter_map(|(at, place)| Some((at, batches.remove(place)?))).collect();

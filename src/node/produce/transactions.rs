@@ -1,7 +1,10 @@
 //! Produce within a transaction. Before the first batch of a partition is appended, the coordinator verifies that the
 //! partition is in the transaction, or adds it for newer clients (KIP-890).
 
-use super::{AckRule, PendingAppend, ProduceHandler, Refusal, RoutedBatches, Target, TargetBatches, is_transactional};
+use super::{
+    AckRule, PendingAppend, PendingAppends, Places, ProduceHandler, Refusal, RoutedBatches, Target, TargetBatches,
+    is_transactional,
+};
 use crate::coordinator::transactions::{AddPartitionsOnAppend, VerifyPartitions, add_or_verify};
 use crate::cores::partition_requests::{append, txn_states};
 use coreline_formats::error_code::ErrorCode;
@@ -77,7 +80,7 @@ impl ProduceHandler {
         mut routed: RoutedBatches,
         outcomes: &mut [TopicOutcome],
         timeline: &mut Timeline,
-    ) -> Vec<PendingAppend> {
+    ) -> PendingAppends {
         let (unverified, mut refused) = self.find_unverified(version, &routed).await;
         let addition = self.add_on_append(transactional_id, version, &routed, &unverified);
         let more = match addition.filter(|_| refused.is_empty()) {
@@ -93,7 +96,7 @@ impl ProduceHandler {
         refused.extend(more);
         remove_refused(&mut routed, refused, outcomes);
         timeline.mark_now(Stage::Handle, || self.shard.runtime.now().nanos);
-        self.append(rule, routed, timeline).await
+        self.append(rule, &mut routed, timeline).await
     }
 
     /// Returns the batches whose transaction is not open in their partition, and the batches that are refused.
@@ -180,7 +183,7 @@ impl ProduceHandler {
         rule: AckRule,
         mut routed: RoutedBatches,
         unverified: &Unverified,
-    ) -> Result<Vec<PendingAppend>, (ErrorCode, RoutedBatches)> {
+    ) -> Result<PendingAppends, (ErrorCode, RoutedBatches)> {
         for (batch, guard) in unverified {
             let found = routed.by_target.get_mut(&batch.target).expect("the batch was found there");
             found.batches[batch.at].guard = Some(*guard);
@@ -189,8 +192,8 @@ impl ProduceHandler {
         let bytes = batches.map(|batch| batch.records.len()).sum();
         let shard = Rc::clone(&self.shard);
         let now_ms = self.shard.runtime.wall_ms();
-        let places: Vec<_> = routed.by_target.values().flat_map(|of_target| of_target.places.iter().copied()).collect();
-        let append_all = move |added: Result<(), ErrorCode>| -> Result<Vec<PendingAppend>, (ErrorCode, RoutedBatches)> {
+        let places: Places = routed.by_target.values().flat_map(|of_target| of_target.places.iter().copied()).collect();
+        let append_all = move |added: Result<(), ErrorCode>| -> Result<PendingAppends, (ErrorCode, RoutedBatches)> {
             if let Err(code) = added {
                 return Err((code, routed));
             }
@@ -203,7 +206,8 @@ impl ProduceHandler {
             Ok(by_target.into_iter().map(append_to).collect())
         };
         // `None` means that the node stops and nothing was appended.
-        let nothing_appended = || Ok(vec![PendingAppend { places, outcome: Box::pin(std::future::ready(None)) }]);
+        let nothing_appended =
+            || Ok(PendingAppends::from([PendingAppend { places, outcome: Box::pin(std::future::ready(None)) }]));
         addition.add_and_append(&self.transactions, bytes, append_all).await.unwrap_or_else(nothing_appended)
     }
 
