@@ -197,6 +197,11 @@ impl Timeline {
         self.last
     }
 
+    /// Returns the time of the last mark, and reads the clock only if the latency is not measured.
+    pub fn ended_or(&self, nanos: impl FnOnce() -> u64) -> u64 {
+        if self.last < u64::MAX { self.last } else { nanos() }
+    }
+
     /// Returns the nanoseconds spent in a stage.
     pub fn spent(&self, stage: Stage) -> u64 {
         self.spent[stage as usize]
@@ -236,9 +241,11 @@ mod tests {
         timeline.mark(Stage::Device, 5);
         timeline.mark_now(Stage::Send, || unreachable!("the clock is not read"));
         assert_eq!(timeline.total(), 0);
+        assert_eq!(timeline.ended_or(|| 7), 7);
         let mut timeline = Timeline::begin(1);
         timeline.mark_now(Stage::Send, || 4);
         assert_eq!((timeline.spent(Stage::Send), timeline.total()), (3, 3));
+        assert_eq!(timeline.ended_or(|| unreachable!("the clock is not read")), 4);
     }
 
     #[test]

@@ -264,7 +264,9 @@ impl ProduceHandler {
         let transactional_id = produce.transactional_id.take();
         let acks = produce.acks;
         let timeout_ms = u64::try_from(produce.timeout_ms).unwrap_or(0);
-        let weight = Weight::of(&self.shard, &mut session.borrow_mut(), &request, request_bytes);
+        // The connection has ended the stage of the queue just before this call.
+        let begun = Monotonic { nanos: timeline.ended_or(|| self.shard.runtime.now().nanos) };
+        let weight = Weight::of(&self.shard, &mut session.borrow_mut(), &request, request_bytes, begun);
         let rule = AckRule { acks, timeout: Duration::from_millis(timeout_ms), is_light: weight.is_light() };
         let checks = Checks {
             version: request.header.api_version,

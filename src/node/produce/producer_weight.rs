@@ -15,9 +15,8 @@ pub(super) enum Weight {
 }
 
 impl Weight {
-    /// Counts a request of `bytes`. If the client is throttled, the session tells its connection to wait.
-    pub(super) fn of(shard: &Shard, session: &mut Session, request: &Request, bytes: usize) -> Self {
-        let now = shard.runtime.now();
+    /// Counts a request of `bytes` whose handler begins `now`. If the client is throttled, the session tells its connection to wait.
+    pub(super) fn of(shard: &Shard, session: &mut Session, request: &Request, bytes: usize, now: Monotonic) -> Self {
         if session.load.is_light(now.since_start(), bytes) {
             return Self::Light { arrived: now };
         }
