@@ -134,13 +134,12 @@ impl ApiTimes {
         let total = timeline.total();
         self.totals.count += 1;
         self.totals.buckets[bounds.partition_point(|bound| *bound < total)] += 1;
-        for ((times, nanos), part) in self.times.iter_mut().zip(&mut self.totals.nanos).zip(Part::ALL) {
-            let spent = timeline.spent_in(part);
-            if spent > 0 || part == Part::Whole {
-                let times = times.get_or_insert_with(|| Box::new(Times::new(window)));
+        for (at, spent) in timeline.spent_in_parts().into_iter().enumerate() {
+            if spent > 0 || Part::ALL[at] == Part::Whole {
+                let times = self.times[at].get_or_insert_with(|| Box::new(Times::new(window)));
                 times.roll(window);
                 times.current.saturating_record(spent);
-                *nanos += u128::from(spent);
+                self.totals.nanos[at] += u128::from(spent);
             }
         }
     }
@@ -185,10 +184,11 @@ impl LatencyHistograms {
     /// Adds pending requests to the histograms.
     fn add_pending(&mut self) {
         let (window, bounds) = (self.window, self.bounds);
-        for (api, timeline) in self.pending.drain(..) {
-            let times = self.apis.entry(api).or_insert_with(|| ApiTimes::new(bounds.len()));
-            times.record(&timeline, window, bounds);
+        for (api, timeline) in &self.pending {
+            let times = self.apis.entry(*api).or_insert_with(|| ApiTimes::new(bounds.len()));
+            times.record(timeline, window, bounds);
         }
+        self.pending.clear();
     }
 
     /// Begins the window of the time `now`, unless it has begun. The histograms follow when they are next used.

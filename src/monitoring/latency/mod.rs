@@ -207,16 +207,15 @@ impl Timeline {
         self.spent[stage as usize]
     }
 
-    /// Returns the nanoseconds spent in a part of the request.
-    pub fn spent_in(&self, part: Part) -> u64 {
+    /// Returns the nanoseconds spent in each part of the request, in the order of [`Part::ALL`].
+    fn spent_in_parts(&self) -> [u64; Part::ALL.len()] {
         let remote = self.spent(Stage::Replicas) + self.spent(Stage::Wait);
-        let outside = [Stage::Queue, Stage::Ready, Stage::Send];
-        match part {
-            Part::Stage(stage) => self.spent(stage),
-            Part::Local => self.total() - remote - outside.map(|stage| self.spent(stage)).iter().sum::<u64>(),
-            Part::Remote => remote,
-            Part::Whole => self.total(),
-        }
+        let outside = self.spent(Stage::Queue) + self.spent(Stage::Ready) + self.spent(Stage::Send);
+        let local = self.total() - remote - outside;
+        let mut parts = [0; Part::ALL.len()];
+        parts[..STAGES].copy_from_slice(&self.spent);
+        parts[STAGES..].copy_from_slice(&[local, remote, self.total()]);
+        parts
     }
 
     /// Returns the total nanoseconds: the sum of all stages.
@@ -277,9 +276,12 @@ mod tests {
             let latest = marks.iter().map(|(_, nanos)| *nanos).max().unwrap_or(0).max(begun);
             prop_assert_eq!(timeline.ended(), u64::from(latest));
             prop_assert_eq!(timeline.busy() + timeline.spent(Stage::Wait), timeline.total());
+            let spent_in = |part: Part| timeline.spent_in_parts()[part.index()];
             let kafka = [Part::Local, Part::Remote, Part::Stage(Stage::Queue), Part::Stage(Stage::Ready)];
-            let kafka: u64 = kafka.iter().map(|part| timeline.spent_in(*part)).sum();
-            prop_assert_eq!(kafka + timeline.spent(Stage::Send), timeline.spent_in(Part::Whole));
+            let kafka: u64 = kafka.into_iter().map(spent_in).sum();
+            prop_assert_eq!(kafka + timeline.spent(Stage::Send), spent_in(Part::Whole));
+            prop_assert_eq!(spent_in(Part::Remote), timeline.spent(Stage::Replicas) + timeline.spent(Stage::Wait));
+            prop_assert!(Stage::ALL.into_iter().all(|stage| spent_in(Part::Stage(stage)) == timeline.spent(stage)));
         }
     }
 }
