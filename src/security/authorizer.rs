@@ -261,6 +261,7 @@ impl Rights {
     ///
     /// # Errors
     /// The code of the protocol for this kind of resource.
+    #[inline]
     pub fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ErrorCode> {
         if self.may(operation, resource) { Ok(()) } else { Err(resource.refusal()) }
     }
@@ -295,6 +296,7 @@ impl Rights {
     }
 
     /// Takes what was refused.
+    #[inline]
     pub fn take_refused(&self) -> Vec<Refused> {
         self.0.as_ref().map(|checked| checked.refused.take()).unwrap_or_default()
     }

@@ -57,6 +57,7 @@ pub enum FrameSizeError {
 ///
 /// # Errors
 /// A size that no request can have, or one above `max`.
+#[inline]
 pub fn frame_size(buf: &[u8], max: usize) -> Result<Option<usize>, FrameSizeError> {
     match token_size(buf, max)? {
         Some(size) if size < REQUEST_LEN_MIN => Err(FrameSizeError::TooSmall(size as i32)),
@@ -69,6 +70,7 @@ pub fn frame_size(buf: &[u8], max: usize) -> Result<Option<usize>, FrameSizeErro
 ///
 /// # Errors
 /// A negative size, or one above `max`.
+#[inline]
 pub fn token_size(buf: &[u8], max: usize) -> Result<Option<usize>, FrameSizeError> {
     let Some(prefix) = buf.first_chunk::<SIZE_LEN>() else { return Ok(None) };
     let size = i32::from_be_bytes(*prefix);
@@ -244,6 +246,7 @@ impl ResponseFrame {
     }
 
     /// Returns the number of bytes on the wire.
+    #[inline]
     pub fn len(&self) -> usize {
         self.parts.iter().map(Bytes::len).sum()
     }
@@ -252,6 +255,7 @@ impl ResponseFrame {
     ///
     /// # Errors
     /// The response cannot be sent. Its connection must be closed, because the client waits for it.
+    #[inline]
     pub fn checked_len(&self) -> Result<usize, ResponseTooLarge> {
         let len = self.len();
         if len <= RESPONSE_LEN_MAX { Ok(len) } else { Err(ResponseTooLarge(len)) }

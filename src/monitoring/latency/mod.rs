@@ -152,6 +152,7 @@ pub struct Timeline {
 
 impl Timeline {
     /// Starts the timeline of a request that was completely received at `nanos`.
+    #[inline]
     pub fn begin(nanos: u64) -> Self {
         Self { begun: nanos, last: nanos, ..Self::default() }
     }
@@ -170,6 +171,7 @@ impl Timeline {
 
     /// Ends `stage` at `nanos`; the stage began at the previous mark. Does nothing if that mark is later than `nanos`:
     /// the stage then ran in parallel to another one and ended before it.
+    #[inline]
     pub fn mark(&mut self, stage: Stage, nanos: u64) {
         if nanos > self.last {
             self.spent[stage as usize] += nanos - self.last;
@@ -178,6 +180,7 @@ impl Timeline {
     }
 
     /// Records the flush that the request waited for.
+    #[inline]
     pub fn waited_on(&mut self, flush: Flush) {
         self.flush = Some(flush);
     }
