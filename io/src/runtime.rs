@@ -120,6 +120,7 @@ backends!(#[derive(Clone, Debug)] Runtime(AnyRuntime): LinuxRuntime, SimRuntime)
 
 impl Runtime {
     /// Returns the time of the monotonic clock.
+    #[inline]
     pub fn now(&self) -> Monotonic {
         backend!(AnyRuntime, &self.0, inner => inner.now())
     }

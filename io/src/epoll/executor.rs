@@ -4,15 +4,15 @@ use super::EpollRuntime;
 use super::ready::Task;
 use super::shares::UsedShares;
 use crate::counters::add;
-use crate::linux::{STALL, Turn, Turns, event_buffer};
-use crate::runtime::TaskGroup;
+use crate::linux::{STALL, Turn, Turns, clock, event_buffer};
+use crate::runtime::{Monotonic, TaskGroup};
 use futures_util::future::LocalBoxFuture;
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The time for which tasks run before the core looks for events.
 const SLICE: Duration = Duration::from_millis(1);
@@ -24,32 +24,32 @@ const HEARTBEAT: Duration = Duration::from_millis(100);
 /// The time slice of the running tasks.
 #[derive(Debug)]
 pub(super) struct Slice {
-    began: Cell<Instant>,
+    began: Cell<Monotonic>,
     /// The end of the last poll.
-    last: Cell<Instant>,
+    last: Cell<Monotonic>,
     turn: Cell<Turn>,
 }
 
 impl Slice {
-    pub(super) fn begin(now: Instant) -> Rc<Self> {
+    pub(super) fn begin(now: Monotonic) -> Rc<Self> {
         Rc::new(Self { began: Cell::new(now), last: Cell::new(now), turn: Cell::default() })
     }
 
-    fn begin_again(&self, now: Instant) {
+    fn begin_again(&self, now: Monotonic) {
         self.began.set(now);
         self.last.set(now);
     }
 
     /// Returns true if the slice was over at the end of the last poll.
     fn was_over(&self) -> bool {
-        self.last.get().duration_since(self.began.get()) > SLICE
+        self.last.get().since(self.began.get()) > SLICE
     }
 }
 
 impl Turns for Rc<Slice> {
     fn is_over(&self) -> bool {
-        let now = Instant::now();
-        now.duration_since(self.began.get()) > SLICE || now.duration_since(self.last.get()) > self.turn.get().time()
+        let now = clock::now();
+        now.since(self.began.get()) > SLICE || now.since(self.last.get()) > self.turn.get().time()
     }
 
     fn end(&self) -> LocalBoxFuture<'_, ()> {
@@ -123,8 +123,8 @@ impl EpollRuntime {
 
     /// Records the end of a poll. Returns how long it took.
     fn poll_ended(&self, name: &'static str) -> Duration {
-        let now = Instant::now();
-        let took = now.duration_since(self.0.slice.last.replace(now));
+        let now = clock::now();
+        let took = now.since(self.0.slice.last.replace(now));
         if took > STALL {
             self.0.stalls.record(name, took, now);
         }
@@ -134,7 +134,7 @@ impl EpollRuntime {
     /// Wakes the tasks that wait for sockets and timers. If no task is ready, sleeps until there is one. Begins a new
     /// time slice.
     fn take_events(&self, events: &mut [libc::epoll_event]) {
-        let began = Instant::now();
+        let began = clock::now();
         let ready = &self.0.ready;
         let limit = if ready.is_empty() { self.0.timers.until_next(began, SLEEP_MAX) } else { Duration::ZERO };
         if limit.is_zero() {
@@ -147,14 +147,14 @@ impl EpollRuntime {
             add(&counters.idle_waits_notified, usize::from(ready.end_sleep()));
             if self.0.helped.get() == 0 {
                 let mut spin = self.0.spin.get();
-                spin.waited(began.elapsed(), false);
+                spin.waited(clock::now().since(began), false);
                 self.0.spin.set(spin);
             }
         }
-        let now = Instant::now();
+        let now = clock::now();
         self.0.timers.fire(now);
         self.0.slice.begin_again(now);
-        if now.duration_since(self.0.heartbeat.get()) >= HEARTBEAT {
+        if now.since(self.0.heartbeat.get()) >= HEARTBEAT {
             self.0.heartbeat.set(now);
             self.0.stalls.heartbeat(now);
         }
@@ -169,7 +169,7 @@ impl EpollRuntime {
 
     /// Polls for events before the core sleeps, while that is worth it. Returns true if the core need not sleep: there
     /// is work, or a timer is due after `limit`.
-    fn spin(&self, events: &mut [libc::epoll_event], began: Instant, limit: Duration) -> bool {
+    fn spin(&self, events: &mut [libc::epoll_event], began: Monotonic, limit: Duration) -> bool {
         let mut spin = self.0.spin.get();
         // Whether helper threads are busy cannot change during this call.
         let helped = self.0.helped.get() > 0;
@@ -184,12 +184,12 @@ impl EpollRuntime {
             if self.0.sockets.deliver(events, Duration::ZERO) > 0 || !self.0.ready.is_empty() {
                 add(&self.0.counters.spins_successful, 1);
                 if !helped {
-                    spin.waited(last.duration_since(began), true);
+                    spin.waited(last.since(began), true);
                 }
                 break true;
             }
-            let now = Instant::now();
-            if spin.checked(now.duration_since(last), now) || now.duration_since(began) >= most {
+            let now = clock::now();
+            if spin.checked(now.since(last), now) || now.since(began) >= most {
                 break most == limit;
             }
             last = now;

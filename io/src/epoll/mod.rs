@@ -20,8 +20,9 @@ pub use file::EpollFile;
 use crate::blocking::Blocking;
 use crate::counters::{CounterCells, add};
 use crate::linux::{
-    DurableWrites, EntropyPool, LinuxOptions, OtherDisk, OtherDisks, Sleep, Sockets, Spin, Stalls, Timers,
+    DurableWrites, EntropyPool, LinuxOptions, OtherDisk, OtherDisks, Sleep, Sockets, Spin, Stalls, Timers, clock,
 };
+use crate::runtime::Monotonic;
 use executor::Slice;
 use ready::Ready;
 use std::cell::{Cell, RefCell};
@@ -30,7 +31,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tasks::TaskTable;
 
 /// The number of a shard's threads for calls that wait for the disk. It limits how many reads can be in progress.
@@ -62,7 +63,7 @@ struct Inner {
     counters: Rc<CounterCells>,
     stalls: Stalls,
     /// The last [`Stalls::heartbeat`].
-    heartbeat: Cell<Instant>,
+    heartbeat: Cell<Monotonic>,
 }
 
 impl std::fmt::Debug for EpollRuntime {
@@ -86,7 +87,7 @@ impl EpollRuntime {
     /// # Errors
     /// The process has no descriptors or threads left.
     pub fn new(options: LinuxOptions) -> io::Result<Self> {
-        let (now, ready, counters) = (Instant::now(), Ready::new()?, Rc::<CounterCells>::default());
+        let (now, ready, counters) = (clock::now(), Ready::new()?, Rc::<CounterCells>::default());
         let slice = Slice::begin(now);
         let sockets =
             Sockets::new(ready.event(), Rc::clone(&counters), Box::new(Rc::clone(&slice)), options.zero_copy)?;

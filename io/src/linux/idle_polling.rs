@@ -4,7 +4,8 @@
 //! event comes soon, and wastes the core otherwise. So *adaptive* polling looks at the last waits: it polls only if
 //! most of them were short, for at most [`SPIN_MAX`], and pauses after another program needed the core.
 
-use std::time::{Duration, Instant};
+use crate::runtime::Monotonic;
+use std::time::Duration;
 
 /// The behaviour of a core while no task is ready.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,7 +36,7 @@ pub(crate) struct Spin {
     polling: Polling,
     /// One bit for each of the last eight waits: 1 if the wait was short. The lowest bit is the newest wait.
     short: u8,
-    paused_until: Option<Instant>,
+    paused_until: Option<Monotonic>,
 }
 
 impl Spin {
@@ -45,7 +46,7 @@ impl Spin {
 
     /// Returns the longest time to poll now; zero means to sleep at once. `helped` means that a helper thread of this
     /// shard is busy and needs this core to finish.
-    pub(crate) fn budget(&mut self, now: Instant, helped: bool) -> Duration {
+    pub(crate) fn budget(&mut self, now: Monotonic, helped: bool) -> Duration {
         match self.polling {
             Polling::Never => Duration::ZERO,
             Polling::Dedicated => Duration::MAX,
@@ -65,10 +66,10 @@ impl Spin {
 
     /// Records the time between two checks for events. Returns true if another program had the core: the caller must
     /// then stop polling.
-    pub(crate) fn checked(&mut self, apart: Duration, now: Instant) -> bool {
+    pub(crate) fn checked(&mut self, apart: Duration, now: Monotonic) -> bool {
         let preempted = self.polling == Polling::Adaptive && apart >= PREEMPTED_MIN;
         if preempted {
-            self.paused_until = Some(now + PAUSE);
+            self.paused_until = Some(now.plus(PAUSE));
         }
         preempted
     }
@@ -89,7 +90,7 @@ mod tests {
 
     #[test]
     fn a_core_polls_only_if_most_of_its_last_waits_were_short() {
-        let now = Instant::now();
+        let now = Monotonic::default();
         let budget = |waits: &[Duration]| after(waits).budget(now, false);
         assert_eq!(budget(&[]), Duration::ZERO, "a new core sleeps");
         assert_eq!(budget(&[SHORT; 4]), Duration::ZERO);
@@ -104,7 +105,7 @@ mod tests {
     #[test]
     fn a_wait_with_sleep_may_be_longer_and_still_count_as_short() {
         let between = (SPIN_MAX + SHORT_SLEEP_MAX) / 2;
-        let now = Instant::now();
+        let now = Monotonic::default();
         for (polled, expected) in [(true, Duration::ZERO), (false, SPIN_MAX)] {
             let mut spin = Spin::new(Polling::Adaptive);
             (0..8).for_each(|_| spin.waited(between, polled));
@@ -114,20 +115,20 @@ mod tests {
 
     #[test]
     fn polling_pauses_after_another_program_had_the_core() {
-        let mut now = Instant::now();
+        let mut now = Monotonic::default();
         let mut spin = after(&[SHORT; 8]);
         assert!(!spin.checked(Duration::from_micros(3), now));
         assert_eq!(spin.budget(now, false), SPIN_MAX);
         assert!(spin.checked(PREEMPTED_MIN, now));
-        now += PAUSE - Duration::from_nanos(1);
+        now = now.plus(PAUSE - Duration::from_nanos(1));
         assert_eq!(spin.budget(now, false), Duration::ZERO);
-        now += Duration::from_nanos(1);
+        now = now.plus(Duration::from_nanos(1));
         assert_eq!(spin.budget(now, false), SPIN_MAX);
     }
 
     #[test]
     fn never_and_dedicated_do_not_depend_on_the_last_waits() {
-        let now = Instant::now();
+        let now = Monotonic::default();
         for (polling, budget) in [(Polling::Never, Duration::ZERO), (Polling::Dedicated, Duration::MAX)] {
             let mut spin = Spin::new(polling);
             for took in [SHORT, SHORT, SHORT, SHORT, SHORT, SHORT, LONG, LONG, LONG, LONG, LONG, LONG] {

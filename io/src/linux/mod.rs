@@ -11,6 +11,7 @@
 //!
 //! The epoll backend is for hosts and containers that forbid io_uring. [`check_io_uring`] tells whether this one does.
 
+pub(crate) mod clock;
 mod copy_memory;
 mod disk;
 mod durable;

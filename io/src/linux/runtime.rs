@@ -1,5 +1,6 @@
 //! [`LinuxRuntime`] with its clock, entropy, tasks and counters.
 
+use super::clock;
 use super::options::Backend;
 use super::sockets::Sockets;
 use super::stalls::Stalls;
@@ -11,8 +12,7 @@ use crate::sync::oneshot;
 use crate::uring::UringRuntime;
 use futures_util::future::{Either, LocalBoxFuture};
 use std::rc::Rc;
-use std::sync::OnceLock;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// All I/O of a shard on a real machine. A handle that stays on its executor.
 ///
@@ -35,12 +35,6 @@ macro_rules! with_backend {
     };
 }
 pub(super) use with_backend;
-
-/// Returns the start of the monotonic clock. All shards share it, so that their times can be compared.
-fn process_start() -> Instant {
-    static START: OnceLock<Instant> = OnceLock::new();
-    *START.get_or_init(Instant::now)
-}
 
 impl From<UringRuntime> for Runtime {
     fn from(runtime: UringRuntime) -> Self {
@@ -80,12 +74,13 @@ impl LinuxRuntime {
     }
 }
 
-/// The longest sleep: a century. `Instant` cannot represent every time.
+/// The longest sleep: a century. glommio's timers cannot represent every time.
 const SLEEP_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 impl LinuxRuntime {
+    #[inline]
     pub(crate) fn now(&self) -> Monotonic {
-        Monotonic { nanos: u64::try_from(process_start().elapsed().as_nanos()).unwrap_or(u64::MAX) }
+        clock::now()
     }
 
     pub(crate) fn wall_ms(&self) -> i64 {
@@ -130,8 +125,7 @@ impl LinuxRuntime {
     }
 
     pub(crate) fn longest_stall_between(&self, from: Monotonic, to: Monotonic) -> Option<(&'static str, Duration)> {
-        let at = |time: Monotonic| process_start() + time.since_start();
-        self.stalls().longest_between(at(from), at(to)).map(|stall| (stall.task, stall.took))
+        self.stalls().longest_between(from, to).map(|stall| (stall.task, stall.took))
     }
 
     pub(crate) fn backend(&self) -> &'static str {

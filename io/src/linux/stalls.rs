@@ -2,11 +2,12 @@
 //! warns at most once a minute, and also tells if the cause was not the task but other programs that used the processor.
 //! The level `debug` has every stall.
 
+use crate::runtime::Monotonic;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A poll longer than this is a stall: all other tasks of the core waited for it.
 pub(crate) const STALL: Duration = Duration::from_millis(10);
@@ -25,7 +26,7 @@ const MUCH_LONGER: u32 = 10;
 pub(crate) struct Stalled {
     pub(crate) task: &'static str,
     pub(crate) took: Duration,
-    ended: Instant,
+    ended: Monotonic,
 }
 
 #[derive(Debug, Default)]
@@ -53,14 +54,14 @@ impl Stalls {
     }
 
     /// Returns the longest remembered stall that overlaps the time from `from` to `to`.
-    pub(crate) fn longest_between(&self, from: Instant, to: Instant) -> Option<Stalled> {
+    pub(crate) fn longest_between(&self, from: Monotonic, to: Monotonic) -> Option<Stalled> {
         let newest = self.newest.borrow();
-        let within = newest.iter().filter(|s| s.ended > from && s.ended - s.took < to);
+        let within = newest.iter().filter(|s| s.ended > from && s.ended < to.plus(s.took));
         within.max_by_key(|s| s.took).copied()
     }
 
     #[cold]
-    pub(crate) fn record(&self, task: &'static str, took: Duration, now: Instant) {
+    pub(crate) fn record(&self, task: &'static str, took: Duration, now: Monotonic) {
         self.count.set(self.count.get() + 1);
         self.longest.set(self.longest.get().max(took));
         tracing::debug!("the task {task} held its core for {} ms", took.as_millis());
@@ -80,7 +81,7 @@ impl Stalls {
     }
 
     /// Notes the time without a processor, and logs stalls if a line is due. Must be called a few times a second.
-    pub(crate) fn heartbeat(&self, now: Instant) {
+    pub(crate) fn heartbeat(&self, now: Monotonic) {
         self.without_processor.set(self.time_without_processor());
         self.log(now);
     }
@@ -97,7 +98,7 @@ impl Stalls {
         Duration::from_nanos(waited.unwrap_or(0))
     }
 
-    fn log(&self, now: Instant) {
+    fn log(&self, now: Monotonic) {
         let milliseconds = |time: Duration| time.as_secs_f64() * 1e3;
         if let Some((count, Stalled { task, took, .. })) = self.long_tasks.borrow_mut().take_due(now) {
             tracing::warn!(count, task, longest_ms = milliseconds(took), "a task held its core too long");
@@ -115,7 +116,7 @@ struct Unlogged {
     count: u64,
     longest: Option<Stalled>,
     /// The last log line, and the longest stall in it.
-    last_line: Option<(Instant, Duration)>,
+    last_line: Option<(Monotonic, Duration)>,
 }
 
 impl Unlogged {
@@ -126,11 +127,10 @@ impl Unlogged {
 
     /// If a log line is due, returns the number of stalls since the last line and the longest of them, and forgets
     /// them.
-    fn take_due(&mut self, now: Instant) -> Option<(u64, Stalled)> {
+    fn take_due(&mut self, now: Monotonic) -> Option<(u64, Stalled)> {
         let longest = self.longest?;
-        let is_recent = |(last, logged): (Instant, Duration)| {
-            now.duration_since(last) < LOG_EVERY && longest.took < logged * MUCH_LONGER
-        };
+        let is_recent =
+            |(last, logged): (Monotonic, Duration)| now.since(last) < LOG_EVERY && longest.took < logged * MUCH_LONGER;
         if self.last_line.is_some_and(is_recent) {
             return None;
         }
@@ -146,8 +146,8 @@ mod tests {
 
     #[test]
     fn the_log_has_one_line_a_minute_with_the_longest_of_all() {
-        let start = Instant::now();
-        let at = |seconds| start + Duration::from_secs(seconds);
+        let start = Monotonic::default();
+        let at = |seconds| start.plus(Duration::from_secs(seconds));
         let stalled = |task, took, seconds| Stalled { task, took: Duration::from_millis(took), ended: at(seconds) };
         let mut unlogged = Unlogged::default();
         assert_eq!(unlogged.take_due(at(0)), None);

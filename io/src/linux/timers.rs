@@ -1,17 +1,19 @@
 //! Timers: the tasks that sleep, by the time at which they are due.
 
+use super::clock;
+use crate::runtime::Monotonic;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The sleeping tasks of a thread.
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
     /// Wakers by time, and by the number of their timer.
-    wakers: RefCell<BTreeMap<(Instant, u64), Waker>>,
+    wakers: RefCell<BTreeMap<(Monotonic, u64), Waker>>,
     next_number: Cell<u64>,
 }
 
@@ -20,21 +22,21 @@ impl Timers {
     pub(crate) fn sleep(self: &Rc<Self>, duration: Duration) -> Sleep {
         let number = self.next_number.get();
         self.next_number.set(number + 1);
-        Sleep { timers: Rc::clone(self), at: Instant::now() + duration, number, is_listed: false }
+        Sleep { timers: Rc::clone(self), at: clock::now().plus(duration), number, is_listed: false }
     }
 
     /// Returns when the next timer is due for which a task waits.
-    pub(crate) fn next(&self) -> Option<Instant> {
+    pub(crate) fn next(&self) -> Option<Monotonic> {
         self.wakers.borrow().first_key_value().map(|((at, _), _)| *at)
     }
 
     /// Returns the time until the next timer is due, at most `most`.
-    pub(crate) fn until_next(&self, now: Instant, most: Duration) -> Duration {
-        self.next().map_or(most, |at| at.saturating_duration_since(now).min(most))
+    pub(crate) fn until_next(&self, now: Monotonic, most: Duration) -> Duration {
+        self.next().map_or(most, |at| at.since(now).min(most))
     }
 
     /// Wakes the tasks whose timers are due, in the order of their times. Returns false if there are none.
-    pub(crate) fn fire(&self, now: Instant) -> bool {
+    pub(crate) fn fire(&self, now: Monotonic) -> bool {
         let mut wakers = self.wakers.borrow_mut();
         let before = wakers.len();
         while let Some(next) = wakers.first_entry()
@@ -50,7 +52,7 @@ impl Timers {
 #[derive(Debug)]
 pub(crate) struct Sleep {
     timers: Rc<Timers>,
-    at: Instant,
+    at: Monotonic,
     number: u64,
     /// It has been added to the timers. Many are never polled, because what they limit is ready at once.
     is_listed: bool,
@@ -58,7 +60,7 @@ pub(crate) struct Sleep {
 
 impl Sleep {
     /// Returns when it is due.
-    pub(crate) const fn at(&self) -> Instant {
+    pub(crate) const fn at(&self) -> Monotonic {
         self.at
     }
 }
@@ -67,7 +69,7 @@ impl Future for Sleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        if Instant::now() >= self.at {
+        if clock::now() >= self.at {
             return Poll::Ready(());
         }
         self.is_listed = true;
@@ -94,7 +96,7 @@ mod tests {
     #[test]
     fn a_timer_is_due_at_its_time_and_gone_when_it_is_dropped() {
         let timers = Rc::new(Timers::default());
-        let (now, hour) = (Instant::now(), Duration::from_secs(3600));
+        let (now, hour) = (clock::now(), Duration::from_secs(3600));
         assert_eq!(timers.until_next(now, hour), hour);
         let mut cx = Context::from_waker(Waker::noop());
         {
@@ -102,7 +104,7 @@ mod tests {
             assert!(long.as_mut().poll(&mut cx).is_pending() && short.as_mut().poll(&mut cx).is_pending());
             let left = timers.until_next(now, 3 * hour);
             assert!(left >= hour && left < 2 * hour, "{left:?}");
-            assert!(!timers.fire(now) && timers.fire(now + hour + hour / 2));
+            assert!(!timers.fire(now) && timers.fire(now.plus(hour + hour / 2)));
             let left = timers.until_next(now, 3 * hour);
             assert!(left >= 2 * hour && left < 3 * hour, "the short one has fired: {left:?}");
         }

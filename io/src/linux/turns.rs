@@ -7,10 +7,11 @@
 //! So bulk work also pauses briefly while a small write is overdue. It does not call `sched_yield`, which would give a whole
 //! time slice to any other process on the core.
 
-use crate::runtime::TaskGroup;
+use super::clock;
+use crate::runtime::{Monotonic, TaskGroup};
 use std::cell::Cell;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A task that has run for this long without waiting ends its turn, and the sockets are checked before the next one.
 const TURN_TIME: Duration = Duration::from_micros(250);
@@ -33,31 +34,31 @@ thread_local! {
 
 #[derive(Default)]
 struct SmallWrites {
-    short_until: Cell<Option<Instant>>,
-    next_pause: Cell<Option<Instant>>,
+    short_until: Cell<Option<Monotonic>>,
+    next_pause: Cell<Option<Monotonic>>,
     /// Each write has a clone until it is done.
     under_way: Arc<()>,
 }
 
 impl SmallWrites {
-    fn begin(&self, len: usize, now: Instant) -> Option<Arc<()>> {
+    fn begin(&self, len: usize, now: Monotonic) -> Option<Arc<()>> {
         (len <= SMALL_WRITE_BYTES_MAX).then(|| {
-            self.short_until.set(Some(now + SHORT_FOR));
-            self.next_pause.set(Some(now + PAUSE_AFTER));
+            self.short_until.set(Some(now.plus(SHORT_FOR)));
+            self.next_pause.set(Some(now.plus(PAUSE_AFTER)));
             Arc::clone(&self.under_way)
         })
     }
 
-    fn are_recent(&self, now: Instant) -> bool {
+    fn are_recent(&self, now: Monotonic) -> bool {
         self.short_until.get().is_some_and(|until| now < until)
     }
 
     /// A write that is no longer recent waits for its disk, and not for the core.
-    fn take_pause(&self, now: Instant) -> bool {
+    fn take_pause(&self, now: Monotonic) -> bool {
         let is_awaited = Arc::strong_count(&self.under_way) > 1 && self.are_recent(now);
         let is_due = is_awaited && self.next_pause.get().is_some_and(|due| now >= due);
         if is_due {
-            self.next_pause.set(Some(now + PAUSE_AFTER));
+            self.next_pause.set(Some(now.plus(PAUSE_AFTER)));
         }
         is_due
     }
@@ -65,17 +66,17 @@ impl SmallWrites {
 
 /// Notes a durable write of this shard. The result must be dropped when the write is done.
 pub(super) fn write_begins(len: usize) -> Option<Arc<()>> {
-    SMALL_WRITES.with(|writes| writes.begin(len, Instant::now()))
+    SMALL_WRITES.with(|writes| writes.begin(len, clock::now()))
 }
 
 /// Returns the bytes of large transfers in one turn.
 pub(super) fn turn_bytes() -> usize {
-    if SMALL_WRITES.with(|writes| writes.are_recent(Instant::now())) { SHORT_TURN_BYTES } else { TURN_BYTES }
+    if SMALL_WRITES.with(|writes| writes.are_recent(clock::now())) { SHORT_TURN_BYTES } else { TURN_BYTES }
 }
 
 /// Leaves the core to the writer thread for a moment, if a small write is overdue.
 pub(super) fn pause_if_due() {
-    if SMALL_WRITES.with(|writes| writes.take_pause(Instant::now())) {
+    if SMALL_WRITES.with(|writes| writes.take_pause(clock::now())) {
         std::thread::sleep(Duration::from_micros(1));
     }
 }
@@ -89,7 +90,7 @@ pub(crate) enum Turn {
 }
 
 impl Turn {
-    pub(crate) fn of(group: TaskGroup, now: Instant) -> Self {
+    pub(crate) fn of(group: TaskGroup, now: Monotonic) -> Self {
         let is_short = group == TaskGroup::Background && SMALL_WRITES.with(|writes| writes.are_recent(now));
         if is_short { Self::Short } else { Self::Long }
     }
@@ -113,20 +114,21 @@ mod tests {
 
     #[test]
     fn only_background_tasks_get_short_turns_and_only_after_a_small_write() {
-        let now = Instant::now();
+        let now = clock::now();
         let write = |len| drop(SMALL_WRITES.with(|writes| writes.begin(len, now)));
         write(SMALL_WRITE_BYTES_MAX + 1);
         assert_eq!((Turn::of(TaskGroup::Background, now), turn_bytes()), (Turn::Long, TURN_BYTES));
         write(SMALL_WRITE_BYTES_MAX);
         assert_eq!(Turn::of(TaskGroup::Background, now), Turn::Short);
         assert_eq!(Turn::of(TaskGroup::Requests, now), Turn::Long);
-        assert_eq!(Turn::of(TaskGroup::Background, now + SHORT_FOR), Turn::Long);
+        assert_eq!(Turn::of(TaskGroup::Background, now.plus(SHORT_FOR)), Turn::Long);
     }
 
     #[test]
     fn pauses_are_rare_and_end_with_the_write_or_when_its_disk_hangs() {
-        let (writes, began) = (SmallWrites::default(), Instant::now());
-        let pauses = |micros| (0..micros).filter(|at| writes.take_pause(began + Duration::from_micros(*at))).count();
+        let (writes, began) = (SmallWrites::default(), clock::now());
+        let pauses =
+            |micros| (0..micros).filter(|at| writes.take_pause(began.plus(Duration::from_micros(*at)))).count();
         drop(writes.begin(4096, began));
         assert_eq!(pauses(1000), 0, "the write is done");
         let _hanging = writes.begin(4096, began);

@@ -4,18 +4,18 @@
 //! [`Timers`], and glommio has one timer for the earliest of them. That one is not moved when its entry is dropped: the
 //! alarm's task then wakes in vain, once.
 
-use crate::linux::Timers;
+use crate::linux::{Timers, clock};
+use crate::runtime::Monotonic;
 use glommio::timer::Timer;
 use std::cell::RefCell;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
-use std::time::Instant;
 
 /// The timer of glommio that stands for all timers of a shard.
 #[derive(Default)]
 pub(super) struct Alarm {
     /// It is due no later than any timer for which a task waits.
-    set: RefCell<Option<(Instant, Timer)>>,
+    set: RefCell<Option<(Monotonic, Timer)>>,
     /// The task that fires the timers. `None` before its first poll, which sets the alarm.
     task: RefCell<Option<Waker>>,
 }
@@ -23,15 +23,15 @@ pub(super) struct Alarm {
 impl Alarm {
     /// Has the timers fired at `at`, or earlier.
     #[inline]
-    pub(super) fn rings_by(&self, at: Instant) {
+    pub(super) fn rings_by(&self, at: Monotonic) {
         if self.set.borrow().as_ref().is_none_or(|(due, _)| at < *due) {
             self.set(at);
         }
     }
 
-    fn set(&self, at: Instant) {
+    fn set(&self, at: Monotonic) {
         let Some(task) = &*self.task.borrow() else { return };
-        let mut timer = Timer::new(at.saturating_duration_since(Instant::now()));
+        let mut timer = Timer::new(at.since(clock::now()));
         if Pin::new(&mut timer).poll(&mut Context::from_waker(task)).is_ready() {
             task.wake_by_ref();
         }
@@ -43,7 +43,7 @@ impl Alarm {
         std::future::poll_fn(|cx| {
             self.task.borrow_mut().get_or_insert_with(|| cx.waker().clone());
             self.set.take();
-            timers.fire(Instant::now());
+            timers.fire(clock::now());
             timers.next().into_iter().for_each(|at| self.set(at));
             Poll::Pending
         })

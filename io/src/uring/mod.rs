@@ -27,7 +27,7 @@ mod tasks;
 pub use file::UringFile;
 
 use crate::counters::CounterCells;
-use crate::linux::{DurableWrites, EntropyPool, LinuxOptions, OPENS_IN_FLIGHT_MAX, OtherDisks, Stalls, Turn};
+use crate::linux::{DurableWrites, EntropyPool, LinuxOptions, OPENS_IN_FLIGHT_MAX, OtherDisks, Stalls, Turn, clock};
 use crate::sync::Semaphore;
 use std::cell::RefCell;
 use std::path::PathBuf;
@@ -35,7 +35,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// More than the operations that a shard has in its rings for one disk. The kernel starts a worker only when it needs one.
 const WORKERS_OF_DISK: u32 = 128;
@@ -161,7 +161,7 @@ impl UringRuntime {
         let mut main = std::pin::pin!(main);
         let counted = self.0.idle.counted();
         std::future::poll_fn(|cx| {
-            self.0.slice.poll_begins(Instant::now(), Turn::Long);
+            self.0.slice.poll_begins(clock::now(), Turn::Long);
             counted.poll(main.as_mut(), cx)
         })
         .await

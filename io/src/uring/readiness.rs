@@ -7,8 +7,8 @@
 
 use super::UringRuntime;
 use crate::counters::add;
-use crate::linux::{Sockets, Turns, event_buffer};
-use crate::runtime::TaskGroup;
+use crate::linux::{Sockets, Turns, clock, event_buffer};
+use crate::runtime::{Monotonic, TaskGroup};
 use futures_io::AsyncRead;
 use futures_util::future::LocalBoxFuture;
 use std::io;
@@ -17,7 +17,7 @@ use std::os::fd::{AsRawFd, FromRawFd, RawFd};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// After this many yields in a row during which no other task was polled, the idle task stops yielding to tasks that
 /// count as ready.
@@ -99,7 +99,7 @@ async fn wait_while_idle(runtime: &UringRuntime, readiness: &Readiness, events: 
     let idle = &runtime.0.idle;
     let _watching = idle.watch_list();
     let (mut useless_yields, mut polls) = (0, idle.polls());
-    let mut last_check = Instant::now();
+    let mut last_check = clock::now();
     loop {
         if let Some(check) = idle.take_notification() {
             if check {
@@ -116,11 +116,11 @@ async fn wait_while_idle(runtime: &UringRuntime, readiness: &Readiness, events: 
         } else if idle.is_ring_busy() {
             return;
         } else {
-            let now = Instant::now();
+            let now = clock::now();
             if idle.timers.fire(now) {
                 continue;
             }
-            let unchecked = now.duration_since(last_check);
+            let unchecked = now.since(last_check);
             if unchecked >= CHECK_AFTER {
                 check_rings().await;
                 last_check = now;
@@ -182,7 +182,7 @@ impl Future for Readable {
 
 impl Readiness {
     /// Waits for events for at most `most`, unless another thread has notified this one.
-    fn idle_wait(&self, runtime: &UringRuntime, events: &mut [libc::epoll_event], began: Instant, most: Duration) {
+    fn idle_wait(&self, runtime: &UringRuntime, events: &mut [libc::epoll_event], began: Monotonic, most: Duration) {
         let idle = &runtime.0.idle;
         if self.spin(runtime, events, began, most) || !idle.begin_wait() {
             return;
@@ -190,10 +190,10 @@ impl Readiness {
         // This may end up to a millisecond before the next timer; the rest is another wait.
         let count = self.take(runtime, events, most);
         let notified = idle.end_wait();
-        let now = Instant::now();
+        let now = clock::now();
         runtime.0.slice.slept(now);
         if !idle.is_helper_busy() {
-            idle.spin(|spin| spin.waited(now.duration_since(began), false));
+            idle.spin(|spin| spin.waited(now.since(began), false));
         }
         add(&runtime.0.counters.idle_waits, 1);
         add(&runtime.0.counters.idle_waits_notified, usize::from(notified && count > 0));
@@ -205,7 +205,7 @@ impl Readiness {
         &self,
         runtime: &UringRuntime,
         events: &mut [libc::epoll_event],
-        began: Instant,
+        began: Monotonic,
         wait_limit: Duration,
     ) -> bool {
         let idle = &runtime.0.idle;
@@ -221,9 +221,9 @@ impl Readiness {
             if idle.is_notified() || self.sockets.deliver(events, Duration::ZERO) > 0 {
                 break true;
             }
-            let now = Instant::now();
-            let taken = idle.spin(|spin| spin.checked(now.duration_since(last), now));
-            if taken || now.duration_since(began) >= most {
+            let now = clock::now();
+            let taken = idle.spin(|spin| spin.checked(now.since(last), now));
+            if taken || now.since(began) >= most {
                 break false;
             }
             last = now;
@@ -232,13 +232,13 @@ impl Readiness {
                 std::thread::yield_now();
             }
         };
-        let now = Instant::now();
+        let now = clock::now();
         runtime.0.slice.slept(now);
         if has_work {
             add(&runtime.0.counters.spins_successful, 1);
             runtime.0.lender.free_returned();
             if !helped {
-                idle.spin(|spin| spin.waited(now.duration_since(began), true));
+                idle.spin(|spin| spin.waited(now.since(began), true));
             }
         }
         has_work || most == wait_limit

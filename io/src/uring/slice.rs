@@ -23,8 +23,8 @@
 
 use super::UringRuntime;
 use super::file::cause_of;
-use crate::linux::Turn;
-use crate::runtime::TaskGroup;
+use crate::linux::{Turn, clock};
+use crate::runtime::{Monotonic, TaskGroup};
 use futures_util::future::select;
 use std::cell::{Cell, RefCell};
 use std::io::{self, Read, Write};
@@ -32,7 +32,7 @@ use std::os::fd::{FromRawFd, IntoRawFd};
 use std::os::unix::net::UnixStream;
 use std::pin::pin;
 use std::task::{Context, Waker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The time for which tasks run before the rings are checked.
 const SLICE: Duration = Duration::from_millis(1);
@@ -53,14 +53,14 @@ const CHANNELS: usize = 3;
 
 /// The time slice of the running tasks.
 pub(super) struct Slice {
-    started: Cell<Instant>,
+    started: Cell<Monotonic>,
     /// The start of the current poll, or the end of its last idle wait.
-    turn_began: Cell<Instant>,
+    turn_began: Cell<Monotonic>,
     turn: Cell<Turn>,
     /// The end of the last poll of a task.
-    last: Cell<Instant>,
+    last: Cell<Monotonic>,
     /// When a check of the rings was last requested.
-    requested: Cell<Instant>,
+    requested: Cell<Monotonic>,
     round: Cell<Round>,
     channels: [PreemptChannel; CHANNELS],
 }
@@ -87,7 +87,7 @@ type Round = u64;
 
 impl Default for Slice {
     fn default() -> Self {
-        let now = Instant::now();
+        let now = clock::now();
         let [started, turn_began, last, requested] = [now; 4].map(Cell::new);
         let (turn, round, channels) = Default::default();
         Self { started, turn_began, turn, last, requested, round, channels }
@@ -96,46 +96,46 @@ impl Default for Slice {
 
 impl Slice {
     /// Records that a poll begins.
-    pub(super) fn poll_begins(&self, now: Instant, turn: Turn) {
+    pub(super) fn poll_begins(&self, now: Monotonic, turn: Turn) {
         self.turn.set(turn);
         self.turn_began.set(now);
-        self.poll_begins_by(now, Instant::now);
+        self.poll_begins_by(now, clock::now);
     }
 
     /// Begins a new slice if there was a long pause before this poll. Reads the clock a second time only then. If in
     /// doubt, keeps the old slice: a slice that is too short does less harm than one that is too long.
-    fn poll_begins_by(&self, now: Instant, clock: impl FnOnce() -> Instant) {
-        let pause = now.duration_since(self.last.get());
-        if pause > GAP && pause > clock().duration_since(now) * CLOCK_READS {
+    fn poll_begins_by(&self, now: Monotonic, clock: impl FnOnce() -> Monotonic) {
+        let pause = now.since(self.last.get());
+        if pause > GAP && pause > clock().since(now) * CLOCK_READS {
             self.started.set(now);
         }
     }
 
     /// Records that the core slept until `now`, during the current poll.
-    pub(super) fn slept(&self, now: Instant) {
+    pub(super) fn slept(&self, now: Monotonic) {
         self.started.set(now);
         self.turn_began.set(now);
     }
 
     /// Records that a poll ended. Returns for how long it has held the core.
-    pub(super) fn poll_ended(&self, now: Instant) -> Duration {
+    pub(super) fn poll_ended(&self, now: Monotonic) -> Duration {
         self.last.set(now);
-        now.duration_since(self.turn_began.get())
+        now.since(self.turn_began.get())
     }
 
     /// Records work of the runtime itself after a poll, which must not be mistaken for a check of the rings.
-    pub(super) fn worked_until(&self, now: Instant) {
+    pub(super) fn worked_until(&self, now: Monotonic) {
         self.last.set(now);
     }
 
     /// Returns true if the current poll has used up its turn.
-    pub(super) fn turn_is_over(&self, now: Instant) -> bool {
-        now.duration_since(self.turn_began.get()) > self.turn.get().time()
+    pub(super) fn turn_is_over(&self, now: Monotonic) -> bool {
+        now.since(self.turn_began.get()) > self.turn.get().time()
     }
 
     /// Begins the next slice if this one is over, and returns true then.
-    fn renew(&self, now: Instant) -> bool {
-        let over = now.duration_since(self.started.get()) > SLICE;
+    fn renew(&self, now: Monotonic) -> bool {
+        let over = now.since(self.started.get()) > SLICE;
         if over {
             self.started.set(now);
         }
@@ -152,7 +152,7 @@ impl Slice {
     }
 
     #[cold]
-    fn request_preemption(&self, now: Instant) {
+    fn request_preemption(&self, now: Monotonic) {
         let round = self.round();
         let ready = |channel: &&PreemptChannel| matches!(channel.state.get(), ChannelState::ReadQueued(queued) if queued != round);
         let Some(channel) = self.channels.iter().find(ready) else { return };
@@ -168,7 +168,7 @@ impl Slice {
 impl UringRuntime {
     /// Ends the slice if it is over, and returns true then: a caller that is being polled must yield.
     #[inline]
-    pub(super) fn end_slice_if_over(&self, now: Instant) -> bool {
+    pub(super) fn end_slice_if_over(&self, now: Monotonic) -> bool {
         let is_over = self.0.slice.renew(now);
         if is_over {
             self.end_slice(now);
@@ -177,16 +177,16 @@ impl UringRuntime {
     }
 
     #[cold]
-    fn end_slice(&self, now: Instant) {
+    fn end_slice(&self, now: Monotonic) {
         let (slice, idle) = (&self.0.slice, &self.0.idle);
-        if idle.is_ring_busy() || now.duration_since(slice.requested.get()) > IDLE_RINGS_CHECKED_AFTER {
+        if idle.is_ring_busy() || now.since(slice.requested.get()) > IDLE_RINGS_CHECKED_AFTER {
             slice.request_preemption(now);
         }
         self.wake_waiting();
         idle.timers.fire(now);
         // The first poll of a yield makes glommio choose a queue anew after the current task, as a preemption does.
         let _ = pin!(self.yield_now()).poll(&mut Context::from_waker(Waker::noop()));
-        slice.worked_until(Instant::now());
+        slice.worked_until(clock::now());
     }
 }
 
@@ -252,7 +252,7 @@ async fn receive(
         if let Err(error) = receiver.read_exact(&mut [0; 1]) {
             return error;
         }
-        slice.started.set(Instant::now());
+        slice.started.set(clock::now());
     }
 }
 
@@ -266,7 +266,7 @@ async fn heartbeat(runtime: UringRuntime) {
         // The idle task may have missed the last socket event, or given up since. A core without traffic gets no other one.
         runtime.0.idle.may_wait.set_ready();
         runtime.0.abandoned.forget_ended();
-        runtime.0.stalls.heartbeat(Instant::now());
+        runtime.0.stalls.heartbeat(clock::now());
     }
 }
 
@@ -282,18 +282,18 @@ mod tests {
 
     /// A clock that advances with each read.
     struct SlowClock {
-        now: Cell<Instant>,
+        now: Cell<Monotonic>,
         read: Duration,
     }
 
     impl SlowClock {
-        fn read(&self) -> Instant {
+        fn read(&self) -> Monotonic {
             self.pass(self.read);
             self.now.get()
         }
 
         fn pass(&self, time: Duration) {
-            self.now.set(self.now.get() + time);
+            self.now.set(self.now.get().plus(time));
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::UringRuntime;
 use super::idle::CountedTask;
-use crate::linux::{STALL, Turn};
+use crate::linux::{STALL, Turn, clock};
 use crate::runtime::TaskGroup;
 use futures_util::future::LocalBoxFuture;
 use glommio::{Latency, Shares, TaskQueueHandle};
@@ -10,7 +10,6 @@ use std::cell::{Cell, RefCell};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
-use std::time::Instant;
 
 pub(super) struct Queues {
     groups: [TaskQueueHandle; TaskGroup::ALL.len()],
@@ -155,17 +154,17 @@ impl Future for Timed {
         let Some((future, counted)) = task.as_mut() else { return Poll::Ready(()) };
         let (slice, idle) = (&self.runtime.0.slice, &self.runtime.0.idle);
         idle.polled();
-        let before = Instant::now();
+        let before = clock::now();
         let turn = self.group.map_or(Turn::Long, |group| Turn::of(group, before));
         slice.poll_begins(before, turn);
         let polled = counted.poll(future.as_mut(), cx);
-        let after = Instant::now();
+        let after = clock::now();
         let took = slice.poll_ended(after);
         let must_check = turn.end(took);
         // glommio queues a task that has yielded only after this poll, and so behind those that are woken here.
         if !self.runtime.end_slice_if_over(after) && must_check {
             self.runtime.wake_waiting();
-            slice.worked_until(Instant::now());
+            slice.worked_until(clock::now());
         }
         if took > STALL {
             self.runtime.0.stalls.record(self.name, took, after);
@@ -218,7 +217,7 @@ impl UringRuntime {
 
     pub(crate) fn should_yield(&self) -> bool {
         glommio::executor().need_preempt() || {
-            let now = Instant::now();
+            let now = clock::now();
             self.end_slice_if_over(now) || self.0.slice.turn_is_over(now)
         }
     }
