@@ -14,6 +14,7 @@ thread_local!(static COUNT: Cell<u64> = const { Cell::new(0) });
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CountingAllocator;
 
+#[inline]
 fn count() {
     // `COUNT` has no destructor, so it can be used until the thread ends.
     COUNT.with(|count| count.set(count.get().wrapping_add(1)));
@@ -25,6 +26,22 @@ fn rounded(layout: Layout) -> Layout {
     Class::of(layout).map_or(layout, Class::layout)
 }
 
+/// Allocates from [`System`]. As a function of its own, it costs an allocation from the lists no saved registers.
+///
+/// # Safety
+/// That of [`GlobalAlloc::alloc`].
+#[inline(never)]
+#[allow(unsafe_code)]
+unsafe fn new_block(layout: Layout) -> *mut u8 {
+    // SAFETY: the contract of `System` is the same, and `buffer_in` gets a block with the layout of `block_for`.
+    unsafe {
+        match block_for(layout) {
+            Some(block) => buffer_in(System.alloc(block), layout),
+            None => System.alloc(rounded(layout)),
+        }
+    }
+}
+
 // SAFETY: each block is one of `System`, with the `rounded` layout, or lies in one with the layout of `block_for`.
 // Neither counting nor the lists allocate or unwind.
 #[allow(unsafe_code)]
@@ -34,13 +51,8 @@ unsafe impl GlobalAlloc for CountingAllocator {
         count();
         match Class::of(layout).and_then(free_lists::take) {
             Some(block) => block.as_ptr(),
-            // SAFETY: the caller keeps the contract of `alloc`, which is the same for `System`.
-            None => unsafe {
-                match block_for(layout) {
-                    Some(block) => buffer_in(System.alloc(block), layout),
-                    None => System.alloc(rounded(layout)),
-                }
-            },
+            // SAFETY: the caller keeps the contract of `alloc`.
+            None => unsafe { new_block(layout) },
         }
     }
 

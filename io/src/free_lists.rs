@@ -3,6 +3,7 @@
 //! The C library keeps only 7 blocks of a size for each thread. A group commit completes many more requests than that at once, so
 //! most of their blocks would take its slow path.
 
+use crate::prefetch::prefetch;
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::ptr::NonNull;
@@ -26,8 +27,9 @@ impl Class {
     /// Returns `None` for a large or unusually aligned layout.
     #[inline]
     pub(crate) fn of(layout: Layout) -> Option<Self> {
-        let class = layout.size().saturating_sub(EXTRA).div_ceil(STEP).max(1);
-        (class < CLASSES && layout.align() <= STEP).then_some(Self(class))
+        // Rounds up. The size of a layout is at most `isize::MAX`, so the sum cannot overflow.
+        let class = (layout.size() + (STEP - 1 - EXTRA)) / STEP;
+        (class < CLASSES && layout.align() <= STEP).then_some(Self(class.max(1)))
     }
 
     #[inline]
@@ -69,7 +71,12 @@ pub(crate) fn take(class: Class) -> Link {
         let block = lists.first[class.0].get()?;
         // SAFETY: the list owns the block, and `free` has written a link to it.
         #[allow(unsafe_code)]
-        lists.first[class.0].set(unsafe { block.cast::<Link>().read() });
+        let next = unsafe { block.cast::<Link>().read() };
+        lists.first[class.0].set(next);
+        if let Some(next) = next {
+            // It was freed a whole group commit ago, so the next allocation would wait for its link.
+            prefetch(next.as_ptr());
+        }
         lists.kept_bytes.set(lists.kept_bytes.get() - class.cost());
         Some(block)
     })
