@@ -110,6 +110,7 @@ impl Side {
         self.ready.set(false);
     }
 
+    #[inline]
     pub(crate) fn poll(&self, cx: &mut Context<'_>) -> Poll<()> {
         if self.ready.get() {
             self.waiter.take();
@@ -298,6 +299,7 @@ impl Sockets {
         }
     }
 
+    #[inline]
     pub(super) fn transferred(&self, bytes: usize) {
         if bytes >= LARGE_BYTES {
             self.turn_bytes.set(self.turn_bytes.get() + bytes);
@@ -362,10 +364,12 @@ impl State {
 }
 
 impl Registered {
+    #[inline]
     pub(super) fn fd(&self) -> BorrowedFd<'_> {
         self.fd.as_ref().expect("there until it is given away").as_fd()
     }
 
+    #[inline]
     pub(super) fn raw_fd(&self) -> RawFd {
         self.fd().as_raw_fd()
     }
@@ -411,6 +415,7 @@ impl Registered {
 
     /// Records a short read: no bytes are left, and new bytes raise an event. Does nothing once the peer has hung up,
     /// because no event follows that one.
+    #[inline]
     pub(super) fn drained(&self) {
         if !self.state.hung_up.get() {
             self.not_readable();

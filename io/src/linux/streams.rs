@@ -1,4 +1,7 @@
 //! Listeners and streams: non-blocking system calls; `sockets.rs` says when to make them.
+//!
+//! The two calls that every request makes bypass the C library's `recv` and `send`. These are points at which a thread can be
+//! cancelled, which costs 2 atomic operations a call, and no thread here ever is.
 
 use super::runtime::LinuxRuntime;
 use super::sockets::{Registered, Sockets};
@@ -22,6 +25,8 @@ use std::time::Duration;
 
 /// The most parts of one `sendmsg`: `IOV_MAX` of Linux.
 const PARTS_MAX: usize = 1024;
+/// The address and its length in `recvfrom` and `sendto`, which a connected socket does not need.
+const NO_PEER: usize = 0;
 
 /// A connection over TCP.
 #[derive(Debug)]
@@ -64,10 +69,12 @@ impl LinuxStream {
     }
 
     /// Makes the socket readable once the kernel holds `bytes` unread bytes; at once if it already does.
+    #[inline]
     fn set_low_water(&self, bytes: usize) -> IoResult<()> {
-        if self.low_water.get() == bytes {
-            return Ok(());
-        }
+        if self.low_water.get() == bytes { Ok(()) } else { self.change_low_water(bytes) }
+    }
+
+    fn change_low_water(&self, bytes: usize) -> IoResult<()> {
         let value = libc::c_int::try_from(bytes).unwrap_or(libc::c_int::MAX);
         let (pointer, len) = ((&raw const value).cast(), size_of::<libc::c_int>() as libc::socklen_t);
         // SAFETY: pointer and length describe a live integer, which the kernel only reads.
@@ -93,13 +100,15 @@ impl LinuxStream {
     }
 
     /// Receives into the spare capacity of `buf`.
+    #[inline]
     fn receive(&self, buf: &mut BytesMut) -> io::Result<usize> {
         let counters = self.socket.counters();
         let room = buf.capacity() - buf.len();
         let target = buf.spare_capacity_mut().as_mut_ptr();
+        let fd = self.socket.raw_fd();
         // SAFETY: the kernel writes at most `room` bytes, to spare capacity of `buf` that nothing else refers to.
         #[allow(unsafe_code)]
-        let got = unsafe { libc::recv(self.socket.raw_fd(), target.cast(), room, libc::MSG_DONTWAIT) };
+        let got = unsafe { libc::syscall(libc::SYS_recvfrom, fd, target, room, libc::MSG_DONTWAIT, NO_PEER, NO_PEER) };
         add(&counters.recv_calls, 1);
         let Ok(got) = usize::try_from(got) else { return Err(io::Error::last_os_error()) };
         // SAFETY: the kernel wrote `got` bytes, and `got` is at most `room`.
@@ -182,15 +191,24 @@ impl LinuxStream {
     }
 
     /// Sends up to `bytes` of the first parts with one call; returns the number of bytes sent.
+    #[inline]
     fn send(&self, parts: &VecDeque<Bytes>, bytes: usize, flags: libc::c_int) -> io::Result<usize> {
         let flags = flags | libc::MSG_NOSIGNAL | libc::MSG_DONTWAIT;
-        if let (1, Some(only)) = (parts.len(), parts.front()) {
-            let len = only.len().min(bytes);
-            // SAFETY: pointer and length are within a live part, which the kernel only reads.
-            #[allow(unsafe_code)]
-            let sent = unsafe { libc::send(self.socket.raw_fd(), only.as_ptr().cast(), len, flags) };
-            return self.sent(sent);
+        if parts.len() != 1 {
+            return self.send_vectored(parts, bytes, flags);
         }
+        let only = &parts[0];
+        let len = only.len().min(bytes);
+        let fd = self.socket.raw_fd();
+        // SAFETY: pointer and length are within a live part, which the kernel only reads.
+        #[allow(unsafe_code)]
+        let sent = unsafe { libc::syscall(libc::SYS_sendto, fd, only.as_ptr(), len, flags, NO_PEER, NO_PEER) };
+        self.sent(sent as isize)
+    }
+
+    /// As [`Self::send`], for several parts. It is never inlined, because each call touches all 5 pages of its stack frame.
+    #[inline(never)]
+    fn send_vectored(&self, parts: &VecDeque<Bytes>, bytes: usize, flags: libc::c_int) -> io::Result<usize> {
         let mut vectors = [const { MaybeUninit::<libc::iovec>::uninit() }; PARTS_MAX];
         let (mut count, mut total) = (0, 0);
         for part in parts.iter().take(PARTS_MAX) {
@@ -215,6 +233,7 @@ impl LinuxStream {
     }
 
     /// Counts a system call that sends, and converts its result.
+    #[inline]
     fn sent(&self, sent: isize) -> io::Result<usize> {
         let counters = self.socket.counters();
         add(&counters.send_calls, 1);
@@ -237,6 +256,7 @@ impl LinuxStream {
 }
 
 /// Returns the bytes and the number of parts that the next send offers to the kernel: at most those of one turn.
+#[inline]
 fn next_send(parts: &VecDeque<Bytes>) -> (usize, usize) {
     let (mut bytes, mut count) = (0, 0);
     // A small response needs no look at the clock.
@@ -251,6 +271,7 @@ fn next_send(parts: &VecDeque<Bytes>) -> (usize, usize) {
 }
 
 /// Removes the first `count` bytes, and parts that were sent completely.
+#[inline]
 fn advance(parts: &mut VecDeque<Bytes>, mut count: usize) {
     while let Some(first) = parts.front_mut() {
         if count < first.len() {
