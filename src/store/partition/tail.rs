@@ -14,8 +14,6 @@ use std::ops::Range;
 pub const OWNED_BYTES_MIN: usize = 8 << 10;
 const CHUNK_BYTES_MIN: usize = 1 << 10;
 const CHUNK_BYTES_MAX: usize = 64 << 10;
-/// Number of batches at the end that a search checks first.
-const NEAR_THE_END: usize = 4;
 const _: () = assert!(OWNED_BYTES_MIN <= CHUNK_BYTES_MAX);
 
 /// One resident batch.
@@ -222,13 +220,20 @@ impl Tail {
         if offset < self.start()? {
             return None;
         }
-        // Commits nearly always ask for one of the last batches. Checking these first avoids a search through memory
-        // that is not in the processor's cache.
-        let near = self.batches.iter().rev().take(NEAR_THE_END).take_while(|b| b.last >= offset).count();
-        if near < NEAR_THE_END {
-            return Some(self.batches.len() - near);
+        // Commits and most reads ask for one of the last batches. So the search begins at the end, with steps that double
+        // until bisection is quicker, and avoids memory that is not in the processor's cache.
+        let mut candidates = 0..self.batches.len();
+        let mut step = 1_usize;
+        while !candidates.is_empty() {
+            let probe = candidates.end.saturating_sub(step).max(candidates.start.midpoint(candidates.end));
+            if self.batches[probe].last < offset {
+                candidates.start = probe + 1;
+            } else {
+                candidates.end = probe;
+            }
+            step = step.saturating_mul(2);
         }
-        Some(self.batches.partition_point(|b| b.last < offset))
+        Some(candidates.start)
     }
 
     /// Gathers whole batches from index `from` on, as long as `take` returns true for the batch and the bytes gathered
