@@ -101,6 +101,7 @@ impl AppendBuf {
     }
 
     /// Appends `bytes` and returns their range. They must fit (asserted).
+    #[inline]
     pub fn append(&mut self, bytes: &[u8]) -> Range<usize> {
         assert!(bytes.len() <= self.remaining(), "append of {} bytes, room for {}", bytes.len(), self.remaining());
         // SAFETY: the target is inside the allocation. Nothing refers to bytes from `len` on, so `bytes` cannot overlap

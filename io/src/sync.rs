@@ -19,10 +19,16 @@ pub struct Notify {
 
 impl Notify {
     /// Wakes every waiting task.
+    #[inline]
     pub fn notify_all(&self) {
         self.epoch.set(self.epoch.get().wrapping_add(1));
-        let waiters = std::mem::take(&mut *self.waiters.borrow_mut());
-        for (_, waker) in waiters {
+        if self.waiting() > 0 {
+            self.wake_waiters();
+        }
+    }
+
+    fn wake_waiters(&self) {
+        for (_, waker) in self.waiters.take() {
             waker.wake();
         }
     }
@@ -35,6 +41,7 @@ impl Notify {
     }
 
     /// Returns the number of waits that were polled and have not ended.
+    #[inline]
     pub fn waiting(&self) -> usize {
         self.waiters.borrow().len()
     }

@@ -149,6 +149,7 @@ impl Intake<'_> {
     ///
     /// # Errors
     /// The first fault, with the faulty records.
+    #[inline]
     pub fn accept(&self, batch: BytesMut) -> Result<Accepted, Refused> {
         self.accept_with(batch, None)
     }

@@ -308,6 +308,7 @@ pub(super) fn crc_of_one(batches: &[u8]) -> Option<(u32, Range<usize>)> {
 
 /// Writes base offset and leader epoch into a batch; the CRC covers neither. With `log_append_time` also writes that
 /// time, see `batch/header_timestamps.rs`.
+#[inline]
 pub fn assign(batch: &mut [u8], base_offset: Offset, leader_epoch: LeaderEpoch, log_append_time: Option<i64>) {
     batch[..8].copy_from_slice(&base_offset.0.to_be_bytes());
     batch[12..16].copy_from_slice(&leader_epoch.0.to_be_bytes());

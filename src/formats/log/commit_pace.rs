@@ -62,6 +62,7 @@ impl CommitPace {
     }
 
     /// Notes an append for the next group. Returns true if it has filled the group.
+    #[inline]
     pub fn appended(&mut self, bytes: usize) -> bool {
         let was_full = self.gathered.is_full();
         self.gathered.appends += 1;

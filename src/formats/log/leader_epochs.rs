@@ -31,6 +31,7 @@ impl LeaderEpochs {
     }
 
     /// Records that a batch of `epoch` is at `offset`. True if the epoch is new.
+    #[inline]
     pub fn note(&mut self, epoch: LeaderEpoch, offset: Offset) -> bool {
         if epoch.0 < 0 || self.entries.last().is_some_and(|l| l.epoch >= epoch) {
             return false;

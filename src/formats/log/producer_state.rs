@@ -121,9 +121,10 @@ impl ProducerStates {
 
     /// The first unstable offset: the start of the oldest transaction that is open or whose marker may not be
     /// committed.
+    #[inline]
     pub fn first_unstable(&self) -> Option<Offset> {
-        let first = |offsets: Option<&Offset>| offsets.copied();
-        let (open, ended) = (first(self.open.keys().next()), first(self.ended.keys().next()));
+        let open = self.open.first_key_value().map(|(first, _)| *first);
+        let ended = self.ended.first_key_value().map(|(first, _)| *first);
         open.into_iter().chain(ended).min()
     }
 

@@ -43,6 +43,7 @@ impl ActiveSegment {
     /// True if a batch of `len` bytes must begin the next segment: by `segment.bytes`, by `segment.ms` (measured by
     /// record timestamps, as in Kafka), because the index is full, or because the batch's offsets are too far from the
     /// segment's base offset.
+    #[inline]
     pub fn is_full(&self, config: &LogConfig, jitter_salt: u64, header: &RecordBatchHeader, len: u64) -> bool {
         if self.size == 0 {
             return false;

@@ -47,10 +47,12 @@ pub fn build_marker(
 
 /// Reads the marker of a control batch. `None` for other batches, for a control batch without records (after
 /// compaction), and for control records that end no transaction.
+#[inline]
 pub fn read_marker(header: &RecordBatchHeader, bytes: &[u8]) -> Option<EndTxnMarker> {
-    if !header.is_control() {
-        return None;
-    }
+    if header.is_control() { marker_in_control_batch(header, bytes) } else { None }
+}
+
+fn marker_in_control_batch(header: &RecordBatchHeader, bytes: &[u8]) -> Option<EndTxnMarker> {
     let record = batch::records(header, bytes).next()?.ok()?;
     let commit = match marker_type(record.key?)? {
         ABORT => false,

@@ -90,6 +90,7 @@ impl Appender {
     /// load, which the first one starts.
     fn append_when_loaded(self: &Rc<Self>, partition: &Rc<Partition>, outcome: Outcome) {
         let mut append = match outcome {
+            Ok(append) if partition.is_ready() => return self.commits.append_to_log(partition, append),
             Ok(append) => Some(append),
             Err((error, sender)) => {
                 self.common.counters.count_refused(partition.id.topic);

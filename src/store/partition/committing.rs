@@ -51,8 +51,12 @@ impl Log {
         }
         // Waiters are sorted by `end`. Nearly all go to the back; only a duplicate of an older batch goes before newer
         // ones.
-        let at = self.waiters.iter().rposition(|w| w.end <= end).map_or(0, |i| i + 1);
-        self.waiters.insert(at, Waiter { end, appended, entered, for_all, sender });
+        let waiter = Waiter { end, appended, entered, for_all, sender };
+        if self.waiters.back().is_none_or(|last| last.end <= end) {
+            self.waiters.push_back(waiter);
+        } else {
+            self.waiters.insert(self.waiters.partition_point(|w| w.end <= end), waiter);
+        }
     }
 
     /// See [`crate::PartitionLog::acknowledged_end`].

@@ -135,7 +135,9 @@ impl Producers {
     ) -> Option<AbortedTxn> {
         let Noted { undo, aborted } = self.note(header, marker);
         self.states.touch(header.producer_id, now_ms);
-        self.undo.extend(undo.map(|undo| (header.base_offset.0, undo)));
+        if let Some(undo) = undo {
+            self.undo.push_back((header.base_offset.0, undo));
+        }
         aborted
     }
 
