@@ -108,9 +108,11 @@ impl Reserve {
         is_spent
     }
 
-    /// Frees the second half of the reserve, and restores it in the background.
-    pub(crate) async fn spend_half(self: &Rc<Self>, rt: &Runtime, lifecycle: &Rc<Lifecycle>) {
-        let Ok(file) = rt.open(&self.path, OpenOptions::default()).await else { return };
+    /// Frees the second half of the reserve, and restores it in the background. The caller [has the space
+    /// alone](Self::use_alone) as long as it keeps the returned value.
+    pub(crate) async fn spend_half(self: &Rc<Self>, rt: &Runtime, lifecycle: &Rc<Lifecycle>) -> Permit {
+        let alone = self.use_alone().await;
+        let Ok(file) = rt.open(&self.path, OpenOptions::default()).await else { return alone };
         let half = self.bytes / 2;
         if file.size().await.is_ok_and(|size| size > half) && file.truncate(half).await.is_ok() {
             // Journaling file systems reuse freed blocks only after their own journal is written.
@@ -119,6 +121,7 @@ impl Reserve {
             }
             self.keep(rt, lifecycle);
         }
+        alone
     }
 
     fn dir(&self) -> &Path {

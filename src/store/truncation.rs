@@ -153,8 +153,7 @@ impl Truncation {
         let mut marked = guard.mark_rewritten().await;
         if marked.as_ref().is_err_and(|error| error.kind == IoErrorKind::StorageFull) {
             // Without the truncation, a follower cannot free the segment that it ends in.
-            let _alone = self.storage.reserve.use_alone().await;
-            self.storage.reserve.spend_half(&self.common.rt, &self.common.lifecycle).await;
+            let _alone = self.storage.reserve.spend_half(&self.common.rt, &self.common.lifecycle).await;
             marked = guard.mark_rewritten().await;
         }
         marked.map_err(read_failed)?;

@@ -105,8 +105,7 @@ impl Committer {
                 if written.is_ok() || !self.common.lifecycle.disk_is_full() {
                     return written;
                 }
-                let _alone = self.storage.reserve.use_alone().await;
-                self.storage.reserve.spend_half(&self.common.rt, &self.common.lifecycle).await;
+                let _alone = self.storage.reserve.spend_half(&self.common.rt, &self.common.lifecycle).await;
                 // Another truncation may have spent that half, and left some of it.
                 self.try_journal_entry(entry).await
             }
