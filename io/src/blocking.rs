@@ -1,5 +1,6 @@
 //! Helper threads for work that would block a core: compression, handshakes, blocking system calls.
 
+use std::any::Any;
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -79,13 +80,15 @@ impl Blocking {
     /// the queue is full. Dropping the future does not stop work that has started.
     pub async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, BlockingFailed> {
         let Some(jobs) = &self.0 else { return Ok(work()) };
-        let (sender, result) = flume::bounded(1);
+        // With one type for all results, the channel is compiled once instead of once for each of them.
+        let (sender, result) = flume::bounded::<Box<dyn Any + Send>>(1);
         let job: Job = Box::new(move || {
             // An error means that the caller no longer waits.
-            let _ = sender.send(work());
+            let _ = sender.send(Box::new(work()));
         });
         jobs.send_async(job).await.expect("the threads run while a sender exists");
-        result.recv_async().await.map_err(|_| BlockingFailed)
+        let result = result.recv_async().await.map_err(|_| BlockingFailed)?;
+        Ok(*result.downcast::<T>().expect("the job sends the result of the work"))
     }
 
     /// As [`Self::run`], and also returns how long the work took, without its wait for a thread. In a pool without threads it
