@@ -206,7 +206,7 @@ impl LinuxStream {
         self.sent(sent as isize)
     }
 
-    /// As [`Self::send`], for several parts. It is never inlined, because each call touches all 5 pages of its stack frame.
+    /// As [`Self::send`], for several parts. It is never inlined, because each call probes the 16 KiB of its stack frame.
     #[inline(never)]
     fn send_vectored(&self, parts: &VecDeque<Bytes>, bytes: usize, flags: libc::c_int) -> io::Result<usize> {
         let mut vectors = [const { MaybeUninit::<libc::iovec>::uninit() }; PARTS_MAX];
