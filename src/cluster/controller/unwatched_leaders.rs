@@ -19,13 +19,13 @@
 
 use super::broker_list::BrokerList;
 use super::image::{ClusterImage, PartitionImage};
+use super::voters::is_quorum_without;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use std::collections::BTreeMap;
 
 /// Returns true if the voters are a quorum without the replicas that are out of sync.
 fn has_quorum_without_others(image: &ClusterImage, partition: &PartitionImage) -> bool {
-    let is_out_of_sync = |node: &BrokerId| partition.is_on(*node) && !partition.isr.contains(node);
-    2 * image.voters.values().filter(|voter| is_out_of_sync(&voter.node)).count() < image.voters.len()
+    is_quorum_without(&image.voters, |node| partition.is_on(node) && !partition.isr.contains(&node))
 }
 
 /// What the active controller found at the beginning of its term, and has not seen change since.

@@ -31,6 +31,11 @@ pub struct Voter {
 /// All voters, by their number in Raft.
 pub type Voters = BTreeMap<u64, Voter>;
 
+/// Returns true if a majority of the voters is on nodes that are not absent. An empty set of voters has none.
+pub fn is_quorum_without(voters: &Voters, is_absent: impl Fn(BrokerId) -> bool) -> bool {
+    2 * voters.values().filter(|voter| is_absent(voter.node)).count() < voters.len()
+}
+
 /// Numbers of directories begin here. Numbers that follow from node ids are below 2^32.
 const DIRECTORIES_FROM: u64 = 1 << 63;
 

@@ -3,7 +3,7 @@
 use super::Leader;
 use crate::replication::common::is_in_sync;
 use coreline_cluster::controller::ClusterImage;
-use coreline_cluster::controller::voters::Voter;
+use coreline_cluster::controller::voters::is_quorum_without;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,9 +41,8 @@ impl Leader {
 
     /// Notes whether so many voters are fenced brokers that the others are no quorum.
     pub(crate) fn watch_quorum(&self, image: &ClusterImage) {
-        let is_fenced = |voter: &&Voter| image.brokers.get(&voter.node).is_some_and(|broker| broker.fenced);
-        let fenced = image.voters.values().filter(is_fenced).count();
-        self.is_quorum_leaving.set(fenced > 0 && 2 * fenced >= image.voters.len());
+        let is_fenced = |node: BrokerId| image.brokers.get(&node).is_some_and(|broker| broker.fenced);
+        self.is_quorum_leaving.set(!image.voters.is_empty() && !is_quorum_without(&image.voters, is_fenced));
     }
 
     /// Begins the hand-overs of these partitions to their successors, and ends all others. Returns nothing once the
