@@ -4,6 +4,9 @@
 use encoding_rs::{Encoding, UTF_8};
 use std::borrow::Cow;
 
+/// The byte order marks of UTF-32. They only choose the message: such a text is refused for its NUL characters.
+const UTF_32_MARKS: [&[u8]; 2] = [b"\xff\xfe\0\0", b"\0\0\xfe\xff"];
+
 /// Why bytes are not text. It quotes nothing, because they may be a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Flaw {
@@ -13,14 +16,28 @@ pub enum Flaw {
     /// Binary data and wider encodings can be valid UTF-8, but they have this character.
     #[error("the text has a NUL character, as UTF-16 without a byte order mark does: save it as UTF-8")]
     Nul,
+    /// The byte order mark names this encoding, so the character is part of the text, and would be in any other encoding.
+    #[error("the {0} text has a NUL character: remove it")]
+    StrayNul(&'static str),
+    /// They begin with a byte order mark of UTF-32.
+    #[error("the text is UTF-32: save it as UTF-8")]
+    Utf32,
 }
 
 impl Flaw {
+    /// Returns why the text that these bytes decode to has a NUL character.
+    fn of_nul(bytes: &[u8]) -> Self {
+        if UTF_32_MARKS.iter().any(|mark| bytes.starts_with(mark)) {
+            return Self::Utf32;
+        }
+        Encoding::for_bom(bytes).map_or(Self::Nul, |(encoding, _)| Self::StrayNul(encoding.name()))
+    }
+
     /// Returns the character that stands where the flaw is.
     const fn character(self) -> char {
         match self {
             Self::Malformed(_) => char::REPLACEMENT_CHARACTER,
-            Self::Nul => '\0',
+            Self::Nul | Self::StrayNul(_) | Self::Utf32 => '\0',
         }
     }
 }
@@ -48,7 +65,7 @@ impl<'a> Unchecked<'a> {
     pub fn decode(bytes: &'a [u8]) -> Self {
         let (text, encoding, is_malformed) = UTF_8.decode(bytes);
         let mut flaws = Vec::new();
-        flaws.extend(text.contains('\0').then_some(Flaw::Nul));
+        flaws.extend(text.contains('\0').then(|| Flaw::of_nul(bytes)));
         flaws.extend(is_malformed.then_some(Flaw::Malformed(encoding.name())));
         Self { text, flaws }
     }
@@ -99,13 +116,16 @@ mod tests {
 
     #[test]
     fn other_encodings_are_refused() {
-        let table: [(&str, &[u8], usize, Flaw); 6] = [
+        let table: [(&str, &[u8], usize, Flaw); 9] = [
             ("Latin-1", b"a=1\r\nb=\xe4\n", 2, Flaw::Malformed("UTF-8")),
             ("half of a surrogate pair", b"\xff\xfea\0\n\0\x3d\xd8", 2, Flaw::Malformed("UTF-16LE")),
             ("half of a unit", b"\xfe\xff\0a\0", 1, Flaw::Malformed("UTF-16BE")),
             ("UTF-16 without a mark", b"a\0=\0", 1, Flaw::Nul),
             ("the same, and no ASCII", b"\xe4\0=\0", 1, Flaw::Nul),
-            ("UTF-32", b"\xff\xfe\0\0a\0\0\0", 1, Flaw::Nul),
+            ("UTF-32", b"\xff\xfe\0\0a\0\0\0", 1, Flaw::Utf32),
+            ("UTF-32, big endian", b"\0\0\xfe\xff\0\0\0a", 1, Flaw::Utf32),
+            ("a NUL in UTF-16 with a mark", b"\xff\xfea\0\n\0\0\0", 2, Flaw::StrayNul("UTF-16LE")),
+            ("a NUL in UTF-8 with a mark", b"\xef\xbb\xbfa\0", 1, Flaw::StrayNul("UTF-8")),
         ];
         for (what, bytes, line, flaw) in table {
             assert_eq!(decode(bytes), Err(TextError { line, flaw }), "{what}");
