@@ -125,6 +125,44 @@ fn a_follower_that_shuts_down_after_the_controller_has_all_that_is_acknowledged(
     }
 }
 
+#[test]
+fn followers_that_lag_in_a_shutdown_without_a_controller_catch_up_or_lose_the_election() {
+    for catches_up in [true, false] {
+        let mut plan = ClusterPlan::of_three_with_a_controller(&SimRng::new(1));
+        plan.replication.as_mut().expect("3 replicas").lag_ms = 30_000;
+        with_cluster_of(Scenario { cluster: Some(plan), ..scenario() }, &[], async |cluster| {
+            cluster.write(2).await;
+            let order @ [leader, next, last] =
+                Order::try_from(cluster.all_in_sync().await.replicas).expect("three replicas");
+            [next, last].into_iter().for_each(|other| cluster.cut(leader, other));
+            assert!(cluster.try_write(leader, 1).await);
+            cluster.hosts.all[CONTROLLER].stop().await;
+            cluster.hosts.all[CONTROLLER].stay_down();
+
+            order.into_iter().for_each(|server| cluster.hosts.all[server].ask_to_stop());
+            cluster.hosts.pass(ms(700)).await;
+            if catches_up {
+                cluster.heal(leader, next);
+            }
+            for server in order {
+                cluster.hosts.all[server].stop().await;
+                cluster.hosts.all[server].stay_down();
+            }
+
+            [next, last].into_iter().for_each(|other| cluster.heal(leader, other));
+            cluster.start(&[CONTROLLER, next, last]);
+            // The old leader returns long after its session has ended, or within it.
+            cluster.hosts.pass(ms(if catches_up { 30_000 } else { 3000 })).await;
+            cluster.start(&[leader]);
+            cluster.all_in_sync().await;
+            cluster.write(1).await;
+            cluster.check_all().await;
+            let numbers = Vec::from_iter(cluster.records(leader).await.iter().map(|id| id.number));
+            assert!(numbers.starts_with(&[0, 1, 2, 3]), "catches up: {catches_up}: {numbers:?}");
+        });
+    }
+}
+
 /// Carries out a test after both followers have shut down, and the leader has acknowledged a third record alone. `last` is
 /// eligible.
 fn with_a_lone_leader(test: impl AsyncFnOnce(&mut Cluster, Order)) {
