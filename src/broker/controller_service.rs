@@ -160,7 +160,7 @@ impl Service for ControllerService {
             _ => {
                 let handle = self.started(&mut context).await?;
                 let node = MetadataAccess::of_controller(&self.runtime, self.controller.config(), &handle, &context);
-                let timeline = RequestTimeline::new(context.timeline, Stage::Handle, context.client());
+                let timeline = RequestTimeline::new(*context.timeline, Stage::Handle, context.client());
                 // Boxed: the futures of the handlers are large, and a connection is idle most of the time.
                 let handler = Box::pin(controller_apis::handle(&node, &self.metrics_page, &context.request, body));
                 self.current_request.run(&timeline, handler).await?

@@ -20,6 +20,7 @@
 //! | `running_groups` | the groups that a topic would mislead if it came back |
 //! | `settings` | describe and change settings of topics and brokers |
 //! | `users`, `acls`, `quotas`, `tokens` | SCRAM credentials, ACLs, client quotas and delegation tokens |
+//! | `roles` | list and change the members of roles |
 //! | `audit` | search the audit log |
 //! | `elections` | elect the leaders of partitions |
 //! | `reassignments` | list the partitions that get other replicas; plan, start and throttle such changes |

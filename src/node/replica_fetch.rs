@@ -6,7 +6,7 @@ use crate::replication::Replication;
 use bytes::Bytes;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec;
-use coreline_formats::protocol::replica_fetch::{ReplicaFetchRequest, ReplicaNews, STREAMING, encode};
+use coreline_formats::protocol::replica_fetch::{ReplicaFetchPartition, ReplicaFetchRequest, STREAMING, encode};
 use coreline_monitoring::latency::Stage;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -44,7 +44,7 @@ pub(crate) fn handle(replication: &Rc<Replication>, context: RequestContext, bod
         timeline.mark_now(Stage::Wait, || shard.runtime.now().nanos);
         let (error, mut news) = served.map_or_else(|error| (error, Vec::new()), |news| (ErrorCode::None, news));
         if replication.notice_missed_checks() {
-            news.push((ReplicaNews::stall_notice(), Vec::new()));
+            news.push((ReplicaFetchPartition::stall_notice(), Vec::new()));
         }
         let sent = news.iter().flat_map(|(_, records)| records).map(Bytes::len).sum();
         Meters::add(&shard.meters.replicated_bytes, sent);

@@ -140,10 +140,7 @@ impl Shard {
 
     /// Runs background work until the node is asked to stop.
     pub fn spawn_until_shutdown(&self, name: &'static str, work: impl Future<Output = ()> + 'static) {
-        let stop = self.shutdown.requested();
-        drop(self.runtime.spawn(TaskGroup::Background, name, async move {
-            select(pin!(stop), pin!(work)).await;
-        }));
+        coreline_jobs::spawn_until(&self.runtime, name, Box::pin(self.shutdown.requested()), Box::pin(work));
     }
 
     /// Sends the request of a feature to another shard. Returns `None` if the node stops.

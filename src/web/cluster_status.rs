@@ -104,7 +104,10 @@ impl App {
             let mut tell = |_: fmt::Arguments<'_>| work.check();
             let sees_group = |group: &str| user.may(Operation::Describe, Resource::Group(group));
             let (access, known) = (&work.access, (topics(&image, &user), reassignments(&image)));
-            Status::gather(&access.servers, &access.options, Some(known), sees_nodes, sees_group, &mut tell)
+            let mut status =
+                Status::gather(&access.servers, &access.options, Some(known), sees_nodes, sees_group, &mut tell)?;
+            status.ask_about_racks(&access.options);
+            Ok(status)
         });
         gathered.await
     }

@@ -17,13 +17,13 @@ pub(crate) mod trash;
 
 use crate::disks::{departed_replicas, forecast, losses};
 use coreline_node::Shard;
-use coreline_node::dispatch::Coordinators;
+use coreline_node::dispatch::ShardCoordinators;
 use coreline_node::feature::Features;
 use coreline_share_groups::driver::Shares;
 use std::rc::Rc;
 
 /// Creates the features of a shard. Call this once per shard: some subscribe to events of the store.
-pub(crate) fn start(shard: &Rc<Shard>, coordinators: &Coordinators) -> Features {
+pub(crate) fn start(shard: &Rc<Shard>, coordinators: &ShardCoordinators) -> Features {
     let groups = &coordinators.groups;
     let shares = Shares::start(shard, groups);
     Features(vec![

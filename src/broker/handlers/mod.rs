@@ -109,7 +109,7 @@ use coreline_formats::protocol::{ApiKey, ResponseFrame, unsupported_groups};
 use coreline_node::Shard;
 use coreline_node::coordinator::groups::Groups;
 use coreline_node::coordinator::transactions::Transactions;
-use coreline_node::dispatch::{Coordinators, Dispatcher, OtherApis};
+use coreline_node::dispatch::{Dispatcher, OtherApis, ShardCoordinators};
 use coreline_node::feature::{Call, Feature, Features};
 use coreline_node::metrics::{ShardReport, Steps};
 use coreline_node::net::request_memory::{RequestMemory, Reservation};
@@ -137,7 +137,7 @@ impl Handlers {
     pub(crate) fn new(shard: Rc<Shard>) -> Rc<Self> {
         let (dispatcher, apis) = Dispatcher::start(Rc::clone(&shard), |coordinators| {
             let features = Rc::new(crate::features::start(&shard, coordinators));
-            let Coordinators { groups, transactions } = coordinators.clone();
+            let ShardCoordinators { groups, transactions } = coordinators.clone();
             let apis = Apis {
                 shard,
                 groups,

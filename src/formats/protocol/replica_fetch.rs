@@ -28,9 +28,9 @@
 //! leader knows any, it answers with `UNKNOWN_PRODUCER_ID`, and with a snapshot of them instead of records.
 //!
 //! Records from a part of the log in which tombstones or transaction markers have expired come with the
-//! [end of that part](ReplicaNews::removed_end). It is a negative `diverged end`, which older followers ignore.
+//! [end of that part](ReplicaFetchPartition::removed_end). It is a negative `diverged end`, which older followers ignore.
 //!
-//! A leader whose core 0 has stopped ends its responses with a [notice](ReplicaNews::stall_notice). Older followers ignore that, too.
+//! A leader whose core 0 has stopped ends its responses with a [notice](ReplicaFetchPartition::stall_notice). Older followers ignore that, too.
 //! A follower that is about to exit says so by [`SHUTDOWN_NOTICE`], which older leaders ignore.
 
 use super::frame::{Request, ResponseFrame, begin_response, finish_response, insert_records};
@@ -105,12 +105,12 @@ pub struct ReplicaFetchResponse {
     /// The error of the whole request.
     pub error_code: i16,
     /// The partitions.
-    pub partitions: Vec<ReplicaNews>,
+    pub partitions: Vec<ReplicaFetchPartition>,
 }
 
 /// What is new in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReplicaNews {
+pub struct ReplicaFetchPartition {
     /// The topic's id.
     pub topic: Uuid,
     /// The partition's index.
@@ -134,7 +134,7 @@ pub struct ReplicaNews {
     pub records: Bytes,
 }
 
-impl ReplicaNews {
+impl ReplicaFetchPartition {
     /// Returns the entry by which a leader asks to be reported as stalled. No partition has its id.
     pub fn stall_notice() -> Self {
         Self { index: -1, ..Self::default() }
@@ -160,7 +160,7 @@ impl ReplicaNews {
     }
 }
 
-impl Default for ReplicaNews {
+impl Default for ReplicaFetchPartition {
     fn default() -> Self {
         Self {
             topic: Uuid::nil(),
@@ -178,7 +178,11 @@ impl Default for ReplicaNews {
 }
 
 /// Encodes the response to `request`, without a copy of the records: those of each partition are the pieces beside it.
-pub fn encode(request: &Request, error: ErrorCode, partitions: Vec<(ReplicaNews, Vec<Bytes>)>) -> ResponseFrame {
+pub fn encode(
+    request: &Request,
+    error: ErrorCode,
+    partitions: Vec<(ReplicaFetchPartition, Vec<Bytes>)>,
+) -> ResponseFrame {
     let capacity = 6 + partitions.len() * 70;
     let mut buf = begin_response(request.api, 0, request.header.correlation_id, capacity);
     buf.put_i16(error.code());
@@ -218,7 +222,7 @@ encoded_as_fields!(ReplicaFetchRequest {
 });
 encoded_as_fields!(Position { topic, index, leader_epoch, end, last_epoch, log_start });
 encoded_as_fields!(ReplicaFetchResponse { error_code, partitions });
-encoded_as_fields!(ReplicaNews {
+encoded_as_fields!(ReplicaFetchPartition {
     topic,
     index,
     leader_epoch,
@@ -241,10 +245,10 @@ mod tests {
     use kafka_protocol::protocol::Decodable;
     use proptest::prelude::*;
 
-    fn news() -> impl Strategy<Value = ReplicaNews> {
+    fn news() -> impl Strategy<Value = ReplicaFetchPartition> {
         let records = prop::collection::vec(any::<u8>(), 0..40);
         (any::<u128>(), any::<[i32; 3]>(), any::<i16>(), any::<[i64; 4]>(), records).prop_map(
-            |(topic, numbers, error_code, offsets, records)| ReplicaNews {
+            |(topic, numbers, error_code, offsets, records)| ReplicaFetchPartition {
                 topic: Uuid::from_u128(topic),
                 index: numbers[0],
                 leader_epoch: numbers[1],
@@ -262,7 +266,7 @@ mod tests {
     proptest! {
         #[test]
         fn older_followers_do_not_take_a_removed_end_for_a_divergence(end in 1..=i64::MAX) {
-            let mut news = ReplicaNews::default();
+            let mut news = ReplicaFetchPartition::default();
             prop_assert_eq!(news.removed_end(), None);
             news.set_removed_end(Offset(end));
             prop_assert!(news.diverged_end < 0);
@@ -274,10 +278,10 @@ mod tests {
             let header = RequestHeader { api_key: 0, api_version: 0, correlation_id: 3, client_id: None };
             let request = Request { api: Api::of(ApiKey::ReplicaFetch), header, fallback: false };
             let response = ReplicaFetchResponse { error_code: ErrorCode::None.code(), partitions: partitions.clone() };
-            let halves = |news: ReplicaNews| {
+            let halves = |news: ReplicaFetchPartition| {
                 let middle = news.records.len() / 2;
                 let pieces = vec![news.records.slice(..middle), news.records.slice(middle..)];
-                (ReplicaNews { records: Bytes::new(), ..news }, pieces)
+                (ReplicaFetchPartition { records: Bytes::new(), ..news }, pieces)
             };
             let ours = encode(&request, ErrorCode::None, partitions.into_iter().map(halves).collect());
             prop_assert_eq!(ours.parts.concat(), codec::encode(&request, &response).parts.concat());

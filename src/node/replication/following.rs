@@ -26,7 +26,7 @@ use coreline_cluster::replication::response_size;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::replica_fetch::{
-    Position, ReplicaFetchRequest, ReplicaFetchResponse, ReplicaNews, SHUTDOWN_NOTICE,
+    Position, ReplicaFetchPartition, ReplicaFetchRequest, ReplicaFetchResponse, SHUTDOWN_NOTICE,
 };
 use coreline_io::Monotonic;
 use coreline_io::sync::Notify;
@@ -109,7 +109,7 @@ impl Fetcher {
 /// One partition of a response.
 struct Received {
     id: PartitionId,
-    fetched: ReplicaNews,
+    fetched: ReplicaFetchPartition,
     /// The bytes of its records.
     taken: u64,
     /// The end of its records and the leader epoch of the last one, or why they are not committed. `None` without records.
@@ -525,7 +525,7 @@ impl Follower {
         self: &Rc<Self>,
         fetcher: &Fetcher,
         id: PartitionId,
-        fetched: &ReplicaNews,
+        fetched: &ReplicaFetchPartition,
         error: &AppendError,
     ) {
         if error.code == ErrorCode::CorruptMessage {
@@ -567,7 +567,7 @@ impl Follower {
     }
 
     /// Takes over the high watermark and the log start of the leader.
-    fn take_offsets(self: &Rc<Self>, id: PartitionId, fetched: &ReplicaNews) {
+    fn take_offsets(self: &Rc<Self>, id: PartitionId, fetched: &ReplicaFetchPartition) {
         let store = &self.shard.store;
         let epoch = LeaderEpoch(fetched.leader_epoch);
         store.log(id).set_high_watermark(epoch, Offset(fetched.high_watermark));

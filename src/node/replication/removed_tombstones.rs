@@ -10,7 +10,7 @@ use crate::Shard;
 use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
-use coreline_formats::protocol::replica_fetch::ReplicaNews;
+use coreline_formats::protocol::replica_fetch::ReplicaFetchPartition;
 use coreline_store::ReadError;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ pub(super) struct CheckedLogs(RefCell<BTreeMap<PartitionId, (LeaderEpoch, Offset
 
 impl CheckedLogs {
     /// Returns true if the records of `fetched` must not be appended before [`Self::check`].
-    pub(super) fn must_check(&self, id: PartitionId, fetched: &ReplicaNews) -> bool {
+    pub(super) fn must_check(&self, id: PartitionId, fetched: &ReplicaFetchPartition) -> bool {
         fetched.removed_end().is_some_and(|told| {
             self.0.borrow().get(&id).is_none_or(|(epoch, checked)| epoch.0 != fetched.leader_epoch || *checked < told)
         })
@@ -91,7 +91,7 @@ pub(super) async fn tell_removed_end(
     shard: &Shard,
     id: PartitionId,
     follower_end: Offset,
-    response: &mut ReplicaNews,
+    response: &mut ReplicaFetchPartition,
 ) -> Result<(), ReadError> {
     let removed_end = shard.store.log(id).removed_end().await?;
     if follower_end < removed_end {

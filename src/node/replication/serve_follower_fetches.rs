@@ -14,7 +14,8 @@ use coreline_config::keys;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::replica_fetch::{
-    LACKS_PRODUCERS, LIGHT, ONLY_LIGHT, Position as ToldPosition, ReplicaFetchRequest, ReplicaNews, SHUTDOWN_NOTICE,
+    LACKS_PRODUCERS, LIGHT, ONLY_LIGHT, Position as ToldPosition, ReplicaFetchPartition, ReplicaFetchRequest,
+    SHUTDOWN_NOTICE,
 };
 use coreline_io::Monotonic;
 use coreline_pacing::fair_share::load_meter::LIGHT_REQUEST_BYTES;
@@ -32,7 +33,7 @@ const LOADED_WITHIN: Duration = Duration::from_millis(20);
 const LIGHT_BYTES_MAX: usize = 2 * LIGHT_REQUEST_BYTES;
 
 /// The response for one partition, and its records.
-pub(super) type PartitionResponse = (ReplicaNews, Vec<Bytes>);
+pub(super) type PartitionResponse = (ReplicaFetchPartition, Vec<Bytes>);
 
 /// The answer to a follower: a response for each partition that has changed, or an error for the whole request.
 pub(crate) type Served = Result<Vec<PartitionResponse>, ErrorCode>;
@@ -314,7 +315,7 @@ impl Server {
             serving.session.borrow_mut().sent(id, read.end.0, offsets);
             let SentOffsets { high_watermark, log_start } = offsets;
             responses.push((
-                ReplicaNews { high_watermark, log_start, lag_bytes: LIGHT, ..empty_response(id, position) },
+                ReplicaFetchPartition { high_watermark, log_start, lag_bytes: LIGHT, ..empty_response(id, position) },
                 read.records,
             ));
         }
@@ -458,7 +459,10 @@ impl Server {
             let offsets = SentOffsets { high_watermark: ends.high_watermark.0, log_start: ends.log_start.0 };
             if serving.session.borrow_mut().tell(id, offsets) {
                 let SentOffsets { high_watermark, log_start } = offsets;
-                responses.push((ReplicaNews { high_watermark, log_start, ..empty_response(id, position) }, Vec::new()));
+                responses.push((
+                    ReplicaFetchPartition { high_watermark, log_start, ..empty_response(id, position) },
+                    Vec::new(),
+                ));
             }
         }
     }
@@ -471,11 +475,11 @@ fn lag_after(lag_bytes: u64, records: &[Bytes]) -> i64 {
     i64::try_from(left).unwrap_or(i64::MAX)
 }
 
-fn empty_response(id: PartitionId, position: Position) -> ReplicaNews {
-    ReplicaNews {
+fn empty_response(id: PartitionId, position: Position) -> ReplicaFetchPartition {
+    ReplicaFetchPartition {
         topic: id.topic.0,
         index: id.index.0,
         leader_epoch: position.leader_epoch.0,
-        ..ReplicaNews::default()
+        ..ReplicaFetchPartition::default()
     }
 }

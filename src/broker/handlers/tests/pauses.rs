@@ -65,7 +65,7 @@ fn context(key: ApiKey, api_version: i16) -> RequestContext {
     RequestContext {
         request: Request { api: Api::of(key), header, fallback: false },
         session: Rc::new(RefCell::new(Session::new(SocketAddr::from(address), identity, ListenerId(0), None))),
-        timeline: Timeline::unstamped(),
+        timeline: Box::new(Timeline::unstamped()),
         rights: Rights::unlimited(),
         usage: Usage::default(),
         presence: Presence::default(),

@@ -11,7 +11,7 @@ use coreline_cluster::replication::following::LogEnd;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::batch;
-use coreline_formats::protocol::replica_fetch::{LACKS_PRODUCERS, ReplicaNews};
+use coreline_formats::protocol::replica_fetch::{LACKS_PRODUCERS, ReplicaFetchPartition};
 use coreline_store::Diverged;
 use std::rc::Rc;
 use std::time::Duration;
@@ -35,7 +35,7 @@ pub(super) enum Alignment {
 
 impl Alignment {
     /// Returns what a response of the leader calls for, if it has no records that can be appended now.
-    pub(super) fn required_by(fetched: ReplicaNews) -> Self {
+    pub(super) fn required_by(fetched: ReplicaFetchPartition) -> Self {
         if fetched.diverged_end >= 0 {
             Self::Truncate(Divergence {
                 at: Diverged { epoch: LeaderEpoch(fetched.diverged_epoch), end: Offset(fetched.diverged_end) },
@@ -79,7 +79,7 @@ impl Follower {
     pub(super) fn alignment_after_failed_append(
         &self,
         id: PartitionId,
-        fetched: &ReplicaNews,
+        fetched: &ReplicaFetchPartition,
         error: ErrorCode,
     ) -> Alignment {
         let leader_log_start = Offset(fetched.log_start);

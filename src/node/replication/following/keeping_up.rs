@@ -6,7 +6,9 @@ use super::{Disconnect, Fetcher, Follower, Purpose, Received};
 use crate::peers::Connection;
 use coreline_cluster::replication::fetch_pace::{FetchPace, InProgress, Response, SHORT_COMMIT_BYTES, Wanted};
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
-use coreline_formats::protocol::replica_fetch::{LIGHT, ONLY_LIGHT, ReplicaFetchResponse, ReplicaNews, STREAMING};
+use coreline_formats::protocol::replica_fetch::{
+    LIGHT, ONLY_LIGHT, ReplicaFetchPartition, ReplicaFetchResponse, STREAMING,
+};
 use coreline_store::LeadingGap;
 use futures_util::future::LocalBoxFuture;
 use std::collections::VecDeque;
@@ -171,10 +173,10 @@ impl Follower {
     ) -> Result<(), Disconnect> {
         let store = &self.shard.store;
         let now = self.shard.runtime.now();
-        let is_light = |fetched: &ReplicaNews| fetched.lag_bytes == LIGHT;
+        let is_light = |fetched: &ReplicaFetchPartition| fetched.lag_bytes == LIGHT;
         let all = &response.partitions;
         let committing = in_flight.progress().bytes;
-        fetcher.told_of_stall.set(all.last().is_some_and(ReplicaNews::is_stall_notice).then_some(now));
+        fetcher.told_of_stall.set(all.last().is_some_and(ReplicaFetchPartition::is_stall_notice).then_some(now));
         let received = Response {
             bytes: record_bytes(all),
             has_light: all.iter().any(is_light),
@@ -210,6 +212,6 @@ impl Follower {
     }
 }
 
-fn record_bytes(partitions: &[ReplicaNews]) -> usize {
+fn record_bytes(partitions: &[ReplicaFetchPartition]) -> usize {
     partitions.iter().map(|fetched| fetched.records.len()).sum()
 }
