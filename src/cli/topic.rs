@@ -25,6 +25,7 @@ use coreline_config::deletion::{is_protected, protected_message};
 use coreline_connection::{Client, OffsetSpec};
 use coreline_desired_state::state::is_transient;
 use coreline_formats::Error;
+use coreline_formats::cold::{Gather, Order};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
@@ -317,7 +318,7 @@ fn warn_of_single_replicas(client: &mut Client, created: &[CreatableTopicResult]
 
 fn metadata(client: &mut Client, names: &[String]) -> Result<MetadataResponse, Error> {
     let mut response = Admin::new(client).describe_metadata((!names.is_empty()).then_some(names))?;
-    response.topics.sort_by(|a, b| a.name.cmp(&b.name));
+    response.topics.order_by(|a, b| a.name.cmp(&b.name));
     response.topics.iter().try_for_each(|t| check(name_of(t), t.error_code, None))?;
     Ok(response)
 }
@@ -348,7 +349,7 @@ fn own_settings(client: &mut Client, name: &str) -> Result<BTreeMap<String, Stri
     let found = Admin::new(client).describe_resource(Kind::Topic, name)?;
     check(name, found.error_code, found.error_message.as_ref())?;
     let own = found.configs.iter().filter(|one| is_set_on_entity(Kind::Topic, name, one.config_source));
-    Ok(own.map(key_and_value).collect())
+    Ok(own.map(key_and_value).gather())
 }
 
 /// What the Metadata API does not return about partitions.
@@ -404,7 +405,7 @@ fn describe(client: &mut Client, names: &[String], common: &CommonArgs) -> Resul
         let (name, id) = (name_of(t), encode_id(TopicId(t.topic_id)));
         let settings = own_settings(client, name)?;
         let mut partitions: Vec<_> = t.partitions.iter().collect();
-        partitions.sort_by_key(|p| p.partition_index);
+        partitions.order_by_key(|p| p.partition_index);
         if as_json {
             let one = |p: &&MetadataResponsePartition| {
                 let mut row =
@@ -531,7 +532,7 @@ fn starts_after_deletion(
             Some((start, end)) => Ok((at.1, if before == END { *end } else { before.max(*start) })),
         }
     };
-    partitions.iter().map(start).collect()
+    partitions.iter().map(start).try_gather()
 }
 
 fn delete(client: &mut Client, names: &[String], if_exists: bool, dry_run: DryRun) -> Result<Changes, Error> {
@@ -545,7 +546,7 @@ fn delete(client: &mut Client, names: &[String], if_exists: bool, dry_run: DryRu
     } else {
         let results = Admin::new(client).delete_topics(names)?;
         let deleted = results.iter().filter(|topic| topic.error_code == 0).map(|topic| TopicId(topic.topic_id));
-        trash::note_kept(client, &deleted.collect());
+        trash::note_kept(client, &deleted.gather());
         results.into_iter().map(|topic| (topic.name, topic.error_code, topic.error_message)).collect()
     };
     let (mut changes, mut failed) = (Changes::new(), Vec::new());

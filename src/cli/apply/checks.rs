@@ -14,6 +14,7 @@ use coreline_desired_state::access::{Rights, User, dormant_denial};
 use coreline_desired_state::plan::{Edits, Plan};
 use coreline_desired_state::state::{File, Item, Problem, State};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::protocol::describe_connections::DescribeConnectionsRequest;
 use coreline_security::Principal;
 use coreline_security::acl_binding::Operation;
@@ -83,9 +84,8 @@ pub(super) fn check(
 }
 
 fn losses(cluster: &mut Cluster, plan: &Plan) -> Result<Losses, Error> {
-    let values =
-        |edits: &Edits| -> Changes { edits.iter().map(|(key, edit)| (key.clone(), edit.to.clone())).collect() };
-    let of_topics = plan.topic_settings.iter().map(|(name, edits)| (name.clone(), values(edits))).collect();
+    let values = |edits: &Edits| -> Changes { edits.iter().map(|(key, edit)| (key.clone(), edit.to.clone())).gather() };
+    let of_topics = plan.topic_settings.iter().map(|(name, edits)| (name.clone(), values(edits))).gather();
     let mut cuts =
         record_loss::cuts(&mut cluster.client, of_topics, (Source::DynamicDefaultBroker, &values(&plan.settings)))?;
     cuts.extend(plan.deleted_topics.iter().map(|name| (name.clone(), Cut::ALL)));

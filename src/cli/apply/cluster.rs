@@ -8,6 +8,7 @@ use coreline_client::settings::{Kind, is_set_on_entity};
 use coreline_client::{Admin, ClusterAccess, error_reason, mirrors};
 use coreline_connection::Client;
 use coreline_desired_state::state::{File, Members, Quotas, Settings, State, Topic, is_internal, is_secret};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::{Error, failure};
 use coreline_security::Acl;
@@ -114,7 +115,7 @@ impl Cluster {
         }
         let mirrors = mirrors::describe(&mut self.client, "")
             .map_err(|why| why.about("failed to find out which topics are mirrored, which --prune must spare"))?;
-        Ok(mirrors.into_iter().flat_map(|mirror| mirror.topics).filter(is_read_only).map(|topic| topic.name).collect())
+        Ok(mirrors.into_iter().flat_map(|mirror| mirror.topics).filter(is_read_only).map(|topic| topic.name).gather())
     }
 
     fn topics(&mut self, wanted: impl Fn(&str) -> bool) -> Result<BTreeMap<String, Topic>, Error> {
@@ -138,7 +139,7 @@ impl Cluster {
             let factors: BTreeSet<usize> = (0..)
                 .zip(&topic.replicas)
                 .map(|(index, replicas)| replicas.len().saturating_sub(leaving(index)))
-                .collect();
+                .gather();
             let factor = factors.first().filter(|_| factors.len() == 1).and_then(|factor| i16::try_from(*factor).ok());
             let partitions = i32::try_from(topic.replicas.len()).ok().filter(|count| *count > 0);
             let config = own_settings(Kind::Topic, settings, secrets);
@@ -156,7 +157,7 @@ impl Cluster {
         let known = all.map(|(resource, entry)| {
             acl_of(resource, entry).ok_or_else(|| failure!("this version does not know the ACL {entry} of {resource}"))
         });
-        known.collect::<Result<_, _>>().map(Some)
+        known.try_gather::<BTreeSet<Acl>, _, _>().map(Some)
     }
 
     fn roles(&mut self) -> Result<Option<Members>, Error> {

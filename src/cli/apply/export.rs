@@ -8,6 +8,8 @@ use coreline_config::Source;
 use coreline_desired_state::state::{Prefixes, is_transient};
 use coreline_desired_state::write::{to_json, to_yaml};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
+use std::iter::once;
 
 /// Print topics, cluster settings, roles, ACLs and quotas as YAML, for 'coreline apply'.
 ///
@@ -24,8 +26,8 @@ pub(crate) struct ExportArgs {
 
 /// Runs the command. Returns its output.
 pub(crate) fn run(args: &ExportArgs) -> Result<String, Error> {
-    let claimed = Prefixes(args.prefix.iter().cloned().collect());
-    let shown = if args.prefix.is_empty() { Prefixes([String::new()].into()) } else { claimed.clone() };
+    let claimed = Prefixes(args.prefix.iter().cloned().gather());
+    let shown = if args.prefix.is_empty() { Prefixes(once(String::new()).gather()) } else { claimed.clone() };
     let mut cluster = Cluster::connect(args.common.access(TIMEOUT)?)?;
     let sections = Sections { settings: shown.claim(""), topics: true, rights: true, quotas: true };
     let mut state = cluster.state(sections, |name| shown.claim(name))?;

@@ -7,13 +7,14 @@ use coreline_client::{Admin, mirrors};
 use coreline_desired_state::plan::Plan;
 use coreline_desired_state::state::{File, Item, Problem};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_mirror::source_response_parsing::follows_source;
 use std::collections::BTreeMap;
 
 /// Returns a problem for each mirrored topic whose partitions or copied settings a plan changes.
 pub(super) fn refusals(cluster: &mut Cluster, file: &File, plan: &Plan) -> Result<Vec<Problem>, Error> {
-    let mut changed: BTreeMap<&str, &str> = plan.partitions.keys().map(|name| (name.as_str(), "partitions")).collect();
+    let mut changed: BTreeMap<&str, &str> = plan.partitions.keys().map(|name| (name.as_str(), "partitions")).gather();
     for (name, edits) in &plan.topic_settings {
         changed.extend(edits.keys().find(|key| follows_source(key)).map(|key| (name.as_str(), key.as_str())));
     }

@@ -25,6 +25,7 @@ use coreline_desired_state::plan::{Plan, plan};
 use coreline_desired_state::read::{Units, read};
 use coreline_desired_state::state::{File, Problem};
 use coreline_desired_state::summary::{Change, changes};
+use coreline_formats::cold::Order;
 use coreline_formats::text::decode;
 use coreline_formats::{Error, failure};
 use coreline_security::Principal;
@@ -195,7 +196,7 @@ fn note_some(all: impl ExactSizeIterator<Item = String>) {
 impl ApplyArgs {
     /// Prints problems, and returns the last line of the failure.
     fn failure(&self, mut problems: Vec<Problem>, outcome: &str) -> Error {
-        problems.sort();
+        problems.order();
         problems.dedup();
         note_some(problems.iter().map(|problem| format!("{}: {problem}", self.file.display())));
         failure!("{}; {outcome}", counted(problems.len(), "error"))

@@ -17,6 +17,7 @@ use coreline_connection::Client;
 use coreline_desired_state::plan::{Edits, Plan};
 use coreline_desired_state::state::{File, Item, Problem, Topic};
 use coreline_desired_state::summary::acl_in_words;
+use coreline_formats::cold::Order;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::roles::USERS_MAX;
 use coreline_formats::{Error, failure};
@@ -233,7 +234,7 @@ impl Sender<'_> {
     fn add_acls(&mut self, acls: &[Acl]) -> Result<(), Error> {
         let mut ordered: Vec<&Acl> = acls.iter().filter(|_| !self.validates()).collect();
         // The first ACL of the cluster closes it to everyone else, so the user's own must be in the same request.
-        ordered.sort_by_key(|acl| (acl.resource != ResourceKind::Cluster, acl.permission == Permission::Allow));
+        ordered.order_by_key(|acl| (acl.resource != ResourceKind::Cluster, acl.permission == Permission::Allow));
         for batch in ordered.chunks(RECORDS_MAX) {
             let bindings: Vec<_> = batch.iter().copied().map(binding_of).collect();
             let creations: Vec<_> = bindings.iter().map(|(resource, entry)| (resource, entry)).collect();
@@ -247,7 +248,7 @@ impl Sender<'_> {
 
     fn remove_acls(&mut self, acls: &[Acl]) -> Result<(), Error> {
         let mut ordered: Vec<&Acl> = acls.iter().filter(|_| !self.validates()).collect();
-        ordered.sort_by_key(|acl| (acl.resource == ResourceKind::Cluster, acl.permission == Permission::Deny));
+        ordered.order_by_key(|acl| (acl.resource == ResourceKind::Cluster, acl.permission == Permission::Deny));
         for batch in ordered.chunks(RECORDS_MAX) {
             let bindings: Vec<_> = batch.iter().copied().map(binding_of).collect();
             let filters: Vec<_> = bindings.iter().map(|(resource, entry)| (resource, Some(entry))).collect();

@@ -16,6 +16,7 @@ use crate::config::load::ThisProcess;
 use crate::table::joined;
 use coreline_config::replace_variables_of_client;
 use coreline_connection::{ConnectOptions, Security};
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,7 +46,7 @@ pub(crate) fn security_of_file(file: Option<&Path>) -> Result<BTreeMap<String, S
     let mut config = ClientConfig::read(file, &[])?;
     check_protocol(&config.0)?;
     config.refuse_rest(Part::Admin)?;
-    let security = config.0.extract_if(.., |key, _| key == "security.protocol" || is_of_security(key)).collect();
+    let security = config.0.extract_if(.., |key, _| key == "security.protocol" || is_of_security(key)).gather();
     config.finish(Part::Admin)?;
     Ok(security)
 }
@@ -175,7 +176,7 @@ impl ClientConfig {
 pub(crate) fn read_properties(path: &Path) -> Result<BTreeMap<String, String>, Error> {
     let file = std::fs::read(path).map_err(|e| failure!("{}: {e}", path.display()))?;
     let found = coreline_config::read_properties(&file).map_err(|e| failure!("{}: {e}", path.display()))?;
-    Ok(found.into_iter().map(|property| (property.key, property.value)).collect())
+    Ok(found.into_iter().map(|property| (property.key, property.value)).gather())
 }
 
 /// Reads a properties file and the settings `name=value` of a repeated flag, which take precedence over the file. Each

@@ -22,6 +22,7 @@ use coreline_cluster::protections::{
 use coreline_config::shared_defaults::BrokerDefaults;
 use coreline_config::{BrokerConfig, DynamicValues, Source, deletion, retention, tiering};
 use coreline_connection::Client;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::log::checked_lines::checksum_in_comment;
@@ -94,19 +95,19 @@ impl ClusterFacts {
             retention_note: read_if_there(&config.data_dir.join(RETENTION_FILE)).ok().flatten(),
             running_retention: None,
             is_down: false,
-            topic_settings: topic_settings(&image).map(|(name, own)| (name.to_owned(), own.clone())).collect(),
+            topic_settings: topic_settings(&image).map(|(name, own)| (name.to_owned(), own.clone())).gather(),
             id: found.cluster_id,
             // Earlier releases write the file without it.
             is_older: checksum_in_comment(&file).is_none(),
             protections: Protections::of(&image),
             acls: image.security.acls.iter().cloned().collect(),
-            brokers: image.brokers.keys().map(|id| id.0).collect(),
+            brokers: image.brokers.keys().map(|id| id.0).gather(),
             stored: image.broker_configs.get(&None).cloned().unwrap_or_default(),
             stored_for_node: image.broker_configs.get(&Some(BrokerId(config.node_id))).cloned().unwrap_or_default(),
             topics: image
                 .topics()
                 .map(|topic| (topic.name.to_string(), deletion::is_protected(&topic.configs)))
-                .collect(),
+                .gather(),
             mirrors: image.mirrors.links.keys().cloned().collect(),
             missing_levels: required_levels::updates(&image)
                 .iter()
@@ -124,7 +125,7 @@ impl ClusterFacts {
     pub(super) fn ask(access: &ClusterAccess, node_id: i32) -> Result<Self, Error> {
         let mut client = Client::connect(&access.servers, &access.options)?;
         let mut nodes = brokers(access, &[])?;
-        let registered: BTreeSet<i32> = nodes.iter().map(|node| node.id).collect();
+        let registered: BTreeSet<i32> = nodes.iter().map(|node| node.id).gather();
         nodes.retain(|node| !node.is_fenced);
         let told =
             on_each(&mut nodes, |node| Told::ask(node).map_err(|why| why.about(format_args!("broker {}", node.id))));
@@ -134,7 +135,7 @@ impl ClusterFacts {
             described => acls_of(&described.map_err(|why| why.about("the ACLs"))?).collect(),
         };
         let stored = describe(&mut client, Kind::Broker, &[""], None)?.into_iter().flat_map(|result| result.configs);
-        let stored = stored.filter_map(|one| Some((one.name.to_string(), one.value?.to_string()))).collect();
+        let stored = stored.filter_map(|one| Some((one.name.to_string(), one.value?.to_string()))).gather();
         let cluster = client.metadata(None)?;
         let (all, mut of_topics) = (Vec::from_iter(cluster.topics.keys().map(String::as_str)), BTreeMap::new());
         let keys = Vec::from_iter(retention::KEYS.into_iter().chain([deletion::PROTECTION]));
@@ -142,7 +143,7 @@ impl ClusterFacts {
             for result in describe(&mut client, Kind::Topic, some, Some(keys.as_slice()))? {
                 of_topics.insert(
                     result.resource_name.to_string(),
-                    values_from(Source::Topic, &result).collect::<BTreeMap<_, _>>(),
+                    values_from(Source::Topic, &result).gather::<BTreeMap<String, String>>(),
                 );
             }
         }
@@ -178,14 +179,14 @@ impl ClusterFacts {
             mirrors: mirrors.into_iter().map(|mirror| mirror.name).collect(),
             missing_levels,
             too_old,
-            topics: of_topics.iter().map(|(name, own)| (name.clone(), deletion::is_protected(own))).collect(),
+            topics: of_topics.iter().map(|(name, own)| (name.clone(), deletion::is_protected(own))).gather(),
             topic_settings: of_topics,
             others: nodes
                 .iter()
                 .zip(told)
                 .filter(|(node, _)| node.id != node_id)
                 .map(|(node, told)| (node.id, told.defaults))
-                .collect(),
+                .gather(),
         })
     }
 
@@ -204,7 +205,7 @@ impl ClusterFacts {
         let retention_note = own.retention_note;
         let running_retention = self.running_retention.filter(|_| own.is_older || retention_note.is_none());
         // Brokers do not list the topics in the trash.
-        let topic_settings = own.topic_settings.into_iter().chain(self.topic_settings).collect();
+        let topic_settings = own.topic_settings.into_iter().chain(self.topic_settings).gather();
         Self { protections, too_old, stored_for_node, retention_note, running_retention, topic_settings, ..self }
     }
 
@@ -242,7 +243,7 @@ impl Told {
                     && one.value.as_ref().is_none_or(|value| !value.trim().is_empty())
             })
         };
-        let stored = described.iter().flat_map(|result| values_from(Source::DynamicBroker, result)).collect();
+        let stored = described.iter().flat_map(|result| values_from(Source::DynamicBroker, result)).gather();
         Ok(Self {
             release: release(&version),
             has_store: has(tiering::URL),

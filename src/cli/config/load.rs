@@ -10,6 +10,7 @@ use coreline_config::{
     BrokerConfig, ConfigError, Mistyped, Origin, Override, Property, Setting, VariableSource, add_variables,
     is_password, is_value_used, read_properties, replace_variables,
 };
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use coreline_node::security::secret_files::warn_if_open;
 use std::cell::RefCell;
@@ -107,7 +108,7 @@ pub(crate) fn load_as_given(
         settings.retain(|setting: &Setting| setting.key != *key);
         settings.push(Setting { key: key.clone(), value: value.clone(), origin: Origin::Override });
     }
-    let mut values: BTreeMap<String, String> = settings.iter().map(|s| (s.key.clone(), s.value.clone())).collect();
+    let mut values: BTreeMap<String, String> = settings.iter().map(|s| (s.key.clone(), s.value.clone())).gather();
     open_secrets
         .extend(files_with_secrets(&values).iter().filter_map(|file| warn_if_open(file, "a password or a key")));
     let replaced = replace_variables(&mut values, &ThisProcess, is_value_used);

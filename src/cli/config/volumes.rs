@@ -7,6 +7,7 @@ use super::load::is_formatted;
 use crate::log::data_dir::{names, properties_of_any};
 use crate::tune::kernel_text::{Mount, mount_of, mounts};
 use coreline_config::BrokerConfig;
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
@@ -125,7 +126,7 @@ impl Volumes {
         let depth = if is_new { usize::MAX } else { DEPTH };
         let below = searched.iter().flat_map(|place| data_directories(place, depth)).filter(|one| !is_of_another(one));
         let all = expected.iter().filter(|directory| is_formatted(directory)).cloned().chain(below);
-        let all: BTreeSet<PathBuf> = all.map(|directory| self.absolute(&directory)).collect();
+        let all: BTreeSet<PathBuf> = all.map(|directory| self.absolute(&directory)).gather();
         let found = Vec::from_iter(all.into_iter().filter(|directory| !configured.contains(directory)));
         let is_mounted = |place: &&PathBuf| self.volume_of(place).is_some_and(|point| places.contains(&point));
         let unused_volume = self.places.iter().find(is_mounted).filter(|_| !has_volume).cloned();

@@ -5,6 +5,7 @@ use coreline_client::groups::{Description, Groups, Line, Member, lines, rows};
 use coreline_client::in_words::printable;
 use coreline_client::lateness::{Lag, known_age, seconds};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -130,7 +131,8 @@ pub(crate) fn or_dash(value: Option<impl ToString>) -> String {
 
 /// Formats an assignment in Kafka's notation: `a:0,1;b:2`.
 pub(crate) fn assigned<'a>(topics: impl IntoIterator<Item = (&'a String, &'a Vec<i32>)>) -> String {
-    joined(topics.into_iter().map(|(topic, all)| format!("{topic}:{}", joined(BTreeSet::from_iter(all), ","))), ";")
+    let indexes = |all: &[i32]| joined(all.iter().copied().gather::<BTreeSet<i32>>(), ",");
+    joined(topics.into_iter().map(|(topic, all)| format!("{topic}:{}", indexes(all))), ";")
 }
 
 /// Formats an assignment without its empty topics.

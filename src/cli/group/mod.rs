@@ -14,6 +14,7 @@ use coreline_client::groups::{Groups, named_partitions};
 use coreline_client::in_words::{not_found, not_hosted, printable};
 use coreline_client::lateness::{self, Lag, retention_warnings};
 use coreline_client::{error_reason, refused_with_reason};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::{Error, failure};
 use describe::Section;
@@ -293,7 +294,7 @@ fn delete_share_offsets(
         let found = |topic: &String| {
             Ok((topic.clone(), groups.partitions(topic)?.map(drop).ok_or_else(|| not_hosted("topic", topic).into())))
         };
-        topics.iter().map(found).collect::<Result<_, Error>>()?
+        topics.iter().map(found).try_gather::<BTreeMap<String, Result<(), Error>>, _, Error>()?
     };
     for (topic, result) in results {
         match result {

@@ -9,6 +9,7 @@ use coreline_client::in_words::{not_hosted, parse_date_time};
 use coreline_client::now_ms;
 use coreline_client::offset_reset::{self, Limit, Offsets, within_logs};
 use coreline_client::offsets_csv::{format_line, parse_csv};
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -114,7 +115,8 @@ pub(crate) fn plan(
     let plan = if let Some(path) = &target.from_file {
         let mut wanted = parse_csv(&read_file(path)?, group, only).map_err(|why| why.about(path.display()))?;
         if scope.is_native && !scope.topics.is_empty() {
-            let named = BTreeSet::from_iter(partitions_to_reset(groups, scope, &Offsets::new())?);
+            let named: BTreeSet<TopicPartition> =
+                partitions_to_reset(groups, scope, &Offsets::new())?.into_iter().gather();
             wanted.retain(|partition, _| named.contains(partition));
             if wanted.is_empty() {
                 return Err(failure!("{}: no offset for --topic {}", path.display(), scope.topics.join(", ")));

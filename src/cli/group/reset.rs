@@ -5,9 +5,11 @@ use crate::dry_run::{DryRun, has_groups};
 use clap::ArgGroup;
 use coreline_client::groups::{Groups, TopicPartition};
 use coreline_client::offset_reset::{apply, state_with_members};
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::iter::once;
 
 /// The partitions to reset, and their new offsets.
 #[derive(Debug, clap::Args)]
@@ -53,7 +55,7 @@ pub(super) fn run(groups: &mut Groups, args: &ResetArgs, as_json: bool) -> Resul
         let one = |((topic, partition), offset): (&TopicPartition, &i64)| json!({ "group": group, "topic": topic, "partition": partition, "offset": offset, "done": is_done });
         return Ok(format!("{}\n", Value::Array(offsets.iter().map(one).collect())));
     }
-    let planned = BTreeMap::from([(group.clone(), offsets)]);
+    let planned: BTreeMap<String, _> = once((group.clone(), offsets)).gather();
     if args.export {
         return Ok(export(&planned));
     }

@@ -13,10 +13,12 @@ use coreline_client::acls::{Bindings, Entry, Resource};
 use coreline_client::in_words::printable;
 use coreline_client::quorum::connect_to_any;
 use coreline_connection::Client;
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, ErrorKind, failure};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::io::BufRead;
+use std::iter::once;
 use std::path::PathBuf;
 
 /// Create, delete and list ACLs for authorization.
@@ -121,7 +123,7 @@ fn shown(found: &Bindings, principal: Option<&str>) -> String {
 fn add(client: &mut Client, wanted: Bindings) -> Result<(), Error> {
     for (resource, entries) in wanted {
         let known = Admin::new(client)
-            .describe_acls(&BTreeSet::from([resource.clone()]), in_words)?
+            .describe_acls(&once(resource.clone()).gather(), in_words)?
             .remove(&resource)
             .unwrap_or_default();
         for entry in entries.intersection(&known) {

@@ -7,6 +7,7 @@ use clap::Parser;
 use coreline_client::Admin;
 use coreline_client::nodes::Listing;
 use coreline_connection::Client;
+use coreline_formats::cold::Order;
 use coreline_formats::protocol::Api;
 use std::fmt::Write as _;
 
@@ -22,7 +23,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
     let options = args.connection.options()?;
     let mut client = Client::connect(&args.connection.bootstrap_server, &options)?;
     let mut brokers = Admin::new(&mut client).describe_cluster(Listing::ServingBrokers)?.brokers;
-    brokers.sort_by_key(|b| b.broker_id.0);
+    brokers.order_by_key(|b| b.broker_id.0);
     for broker in brokers {
         let address = format!("{}:{}", broker.host.as_str(), broker.port);
         let supported_versions = Client::connect(&address, &options)?.supported_versions();

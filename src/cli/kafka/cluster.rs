@@ -9,6 +9,7 @@ use coreline_client::quorum::connect_to_any;
 use coreline_client::{Admin, check_code};
 use coreline_connection::{Client, ClientError};
 use coreline_formats::Error;
+use coreline_formats::cold::Order;
 use kafka_protocol::messages::DescribeClusterResponse;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use std::path::PathBuf;
@@ -90,7 +91,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
                 );
             }
             let mut brokers = nodes.describe(*include_fenced_brokers)?.brokers;
-            brokers.sort_by_key(|broker| broker.broker_id.0);
+            brokers.order_by_key(|broker| broker.broker_id.0);
             print(&table(&brokers, are_controllers));
         }
     }

@@ -19,6 +19,7 @@ use coreline_client::settings::{Kind, is_set_on_entity};
 use coreline_client::topic_changes::Mode;
 use coreline_client::{Admin, error_message};
 use coreline_connection::{Client, ConnectOptions, host_port};
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use entities::{EntityArgs, EntityType};
 use std::collections::{BTreeMap, BTreeSet};
@@ -155,7 +156,7 @@ fn all_names(
         Kind::Topic => client.metadata(None)?.topics.into_keys().collect(),
         Kind::Broker | Kind::BrokerLogger => {
             let response = nodes.describe_cluster(client)?;
-            let ids: BTreeSet<i32> = response.brokers.iter().map(|b| b.broker_id.0).collect();
+            let ids: BTreeSet<i32> = response.brokers.iter().map(|b| b.broker_id.0).gather();
             ids.into_iter().map(|id| id.to_string()).chain([String::new()]).collect()
         }
         Kind::ClientMetrics => Admin::new(client).configured(kind)?.into_iter().collect(),

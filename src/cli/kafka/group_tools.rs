@@ -7,6 +7,7 @@ use crate::table::{Layout, fixed, lines};
 use coreline_client::error_name;
 use coreline_client::groups::Groups;
 use coreline_client::in_words::printable;
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -42,7 +43,7 @@ pub(super) fn list(groups: &mut Groups, kind: &str, states: Option<&str>) -> Too
 /// Returns the groups that `--group` names, or with `all`, those of the type `share` or `streams`.
 pub(super) fn named(groups: &mut Groups, kind: &str, names: &[String], all: bool) -> Result<BTreeSet<String>, Error> {
     let listed = if all { groups.list(&[], &[kind.to_owned()])? } else { Vec::new() };
-    Ok(names.iter().cloned().chain(listed.into_iter().map(|found| found.group)).collect())
+    Ok(names.iter().cloned().chain(listed.into_iter().map(|found| found.group)).gather())
 }
 
 /// Deletes a group. The inner error is the coordinator's refusal.

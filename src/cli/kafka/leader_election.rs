@@ -8,12 +8,14 @@ use clap::Parser;
 use coreline_client::elections::{ElectionType, Partitions};
 use coreline_client::{Admin, check_with_reason};
 use coreline_connection::Client;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::{Error, failure};
 use kafka_protocol::messages::elect_leaders_response::ElectLeadersResponse;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
+use std::iter::once;
 use std::path::PathBuf;
 
 /// Trigger leader elections for partitions.
@@ -66,7 +68,10 @@ fn wanted(args: &Args) -> Result<Option<Partitions>, Error> {
         return Err(failure!("One and only one of the following options is required: {ways}"));
     }
     match (&args.topic, args.partition) {
-        (Some(topic), Some(partition)) => Ok(Some(BTreeMap::from([(topic.clone(), BTreeSet::from([partition]))]))),
+        (Some(topic), Some(partition)) => {
+            let indexes: BTreeSet<i32> = once(partition).gather();
+            Ok(Some(once((topic.clone(), indexes)).gather::<BTreeMap<String, _>>()))
+        }
         (Some(_), None) => Err("Missing required option(s): partition".into()),
         (None, Some(_)) => Err("Option partition is only allowed if topic is used".into()),
         (None, None) => match &args.path_to_json_file {

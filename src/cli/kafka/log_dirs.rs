@@ -8,6 +8,7 @@ use clap::Parser;
 use coreline_client::nodes::Listing;
 use coreline_client::{Admin, error_name};
 use coreline_connection::{Client, host_port};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::{Error, failure};
 use kafka_protocol::messages::DescribeLogDirsResponse;
@@ -36,7 +37,7 @@ pub(super) fn run(args: &Args) -> ToolResult {
     let mut client = Client::connect(&args.connection.bootstrap_server, &options)?;
     let response = Admin::new(&mut client).describe_cluster(Listing::ServingBrokers)?;
     let mut brokers: BTreeMap<i32, String> =
-        response.brokers.iter().map(|b| (b.broker_id.0, host_port(&b.host, b.port))).collect();
+        response.brokers.iter().map(|b| (b.broker_id.0, host_port(&b.host, b.port))).gather();
     let unknown = joined(args.broker_list.iter().filter(|id| !brokers.contains_key(id)), ",");
     if !unknown.is_empty() {
         let known = joined(brokers.keys(), ",");

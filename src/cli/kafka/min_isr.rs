@@ -8,6 +8,7 @@ use coreline_cluster::controller::{BrokerList, InSyncRule, PartitionImage, RackS
 use coreline_config::racks::MIN_RACKS;
 use coreline_connection::Client;
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::describe_racks::DescribeRacksRequest;
 use kafka_protocol::messages;
@@ -46,7 +47,7 @@ impl Minimums {
         }
         let brokers = Admin::new(client).list_brokers()?.into_iter();
         let racks = brokers.filter_map(|broker| Some((BrokerId(broker.node_id.0), broker.rack?.to_string())));
-        let racks = racks.filter(|(_, rack)| !rack.is_empty()).collect();
+        let racks = racks.filter(|(_, rack)| !rack.is_empty()).gather();
         let survey = client.call_version(&DescribeRacksRequest { named_max: 0 }, 0)?;
         // This needs a permission on the cluster, which Kafka's tool does not.
         if let Err(why) = check_code(survey.error_code, None) {

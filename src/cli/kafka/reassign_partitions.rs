@@ -17,6 +17,7 @@ use coreline_client::reassignments::throttles::{self, Clearing};
 use coreline_client::{Admin, repeated};
 use coreline_cluster::controller::replica_placement::Candidate;
 use coreline_connection::Client;
+use coreline_formats::cold::{Gather, Order};
 use coreline_formats::ids::BrokerId;
 use coreline_formats::{Error, ErrorKind, failure};
 use std::collections::{BTreeMap, BTreeSet};
@@ -150,7 +151,7 @@ fn listed(all: &BTreeMap<TopicPartition, Reassignment>) -> String {
 fn generate(args: &Args, client: &mut Client, brokers: &Brokers) -> ToolResult {
     let topics = parse_topics(&read(args.topics_to_move_json_file.as_deref())?)?;
     let ids = broker_ids(args.broker_list.as_deref().unwrap_or_default())?;
-    let current = Admin::new(client).replicas_of_topics(&topics.iter().map(String::as_str).collect())?;
+    let current = Admin::new(client).replicas_of_topics(&topics.iter().map(String::as_str).gather())?;
     if let Some(missing) = topics.iter().find(|topic| !current.contains_key(&((*topic).clone(), 0))) {
         return Err(failure!("{UNKNOWN}: Topic {missing} not found."));
     }
@@ -181,7 +182,7 @@ fn broker_ids(list: &str) -> Result<BTreeSet<i32>, Error> {
     let ids = list.split(',').map(parse).collect::<Result<Vec<i32>, Error>>()?;
     let twice = repeated(ids.iter().map(i32::to_string));
     if twice.is_empty() {
-        return Ok(ids.into_iter().collect());
+        return Ok(ids.into_iter().gather());
     }
     Err(failure!("Broker list contains duplicate entries: [{}]", twice.join(", ")))
 }
@@ -192,11 +193,11 @@ fn execute(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> 
     if !going_on.is_empty() && !args.additional {
         return Err(Error::usage(EXISTING));
     }
-    let serving: BTreeSet<i32> = brokers.ids().collect();
+    let serving: BTreeSet<i32> = brokers.ids().gather();
     if let Some(unknown) = wanted.values().flatten().find(|id| !serving.contains(id)) {
         return Err(failure!("Unknown broker id {unknown}"));
     }
-    let mut now = Admin::new(client).replicas_of_topics(&wanted.keys().map(|(topic, _)| topic.as_str()).collect())?;
+    let mut now = Admin::new(client).replicas_of_topics(&wanted.keys().map(|(topic, _)| topic.as_str()).gather())?;
     now.retain(|partition, _| wanted.contains_key(partition));
     let missing: Vec<String> = wanted.keys().filter(|partition| !now.contains_key(*partition)).map(in_words).collect();
     if !missing.is_empty() {
@@ -218,11 +219,11 @@ fn execute(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> 
         print(&format!("The inter-broker throttle limit was set to {rate} B/s\n"));
     }
     if let Some(rate) = directory_throttle {
-        let ids = plan.directories.keys().map(|(_, id)| *id).collect();
+        let ids = plan.directories.keys().map(|(_, id)| *id).gather();
         throttles::throttle_directories(client, brokers, &ids, rate)?;
         print(&format!("The replica-alter-dir throttle limit was set to {rate} B/s\n"));
     }
-    let asked = wanted.into_iter().map(|(partition, replicas)| (partition, Some(replicas))).collect();
+    let asked = wanted.into_iter().map(|(partition, replicas)| (partition, Some(replicas))).gather();
     let refused = Admin::new(client).reassign(&asked, !args.disallow_replication_factor_change)?;
     if !refused.is_empty() {
         return Err(Error::usage(format!("Error reassigning partition(s):\n{}", reasons(&refused))));
@@ -252,7 +253,7 @@ fn begin_moves(args: &Args, brokers: &Brokers, wanted: BTreeMap<Replica, String>
 
 fn verify(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> ToolResult {
     let (wanted, going_on) = (plan.replicas(), Admin::new(client).reassignments()?);
-    let now = Admin::new(client).replicas_of_topics(&wanted.keys().map(|(topic, _)| topic.as_str()).collect())?;
+    let now = Admin::new(client).replicas_of_topics(&wanted.keys().map(|(topic, _)| topic.as_str()).gather())?;
     print("Status of partition reassignment:\n");
     for (partition, replicas) in &wanted {
         let state = (going_on.contains_key(partition), now.get(partition).map_or(&[][..], Vec::as_slice));
@@ -286,7 +287,7 @@ fn cancel(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> T
     if going_on.is_empty() {
         print("None of the specified partition reassignments are active.\n");
     } else {
-        let asked: BTreeMap<TopicPartition, Option<Vec<i32>>> = going_on.into_keys().map(|at| (at, None)).collect();
+        let asked: BTreeMap<TopicPartition, Option<Vec<i32>>> = going_on.into_keys().map(|at| (at, None)).gather();
         let refused = Admin::new(client).reassign(&asked, true)?;
         if !refused.is_empty() {
             let (end, reasons) = (plural(refused.len()), reasons(&refused));
@@ -297,7 +298,7 @@ fn cancel(args: &Args, client: &mut Client, brokers: &Brokers, plan: &Plan) -> T
     }
     let places = directories::places(brokers, &directories::replicas_of(&plan.directories))?;
     let moving = places.into_iter().filter(|(_, place)| place.next.is_some());
-    let back: BTreeMap<Replica, String> = moving.filter_map(|(at, place)| Some((at, place.now?))).collect();
+    let back: BTreeMap<Replica, String> = moving.filter_map(|(at, place)| Some((at, place.now?))).gather();
     if back.is_empty() {
         print("None of the specified partition moves are active.\n");
     } else {
@@ -346,7 +347,7 @@ fn verify_moves(brokers: &Brokers, wanted: &BTreeMap<Replica, String>) -> Result
     let places = directories::places(brokers, &directories::replicas_of(wanted))?;
     let moves = wanted.iter().map(|(replica, directory)| (replica.1, replica, directory));
     let mut moves: Vec<(i32, &Replica, &String)> = moves.collect();
-    moves.sort();
+    moves.order();
     let moves = moves.into_iter();
     let (lines, ended): (Vec<String>, Vec<bool>) =
         moves.map(|(_, replica, directory)| progress(replica, &places[replica], directory)).unzip();

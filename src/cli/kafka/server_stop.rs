@@ -3,6 +3,7 @@
 use super::{ToolResult, print};
 use crate::client_config::read_properties;
 use clap::Parser;
+use coreline_formats::cold::Order;
 use coreline_formats::failure;
 use rustix::process::{Pid, Signal, getuid, kill_process};
 use std::collections::BTreeMap;
@@ -108,7 +109,7 @@ fn running_nodes(processes: &Path, user: u32) -> Vec<RunningNode> {
     let mine = entries.filter(|entry| user == 0 || entry.metadata().is_ok_and(|data| data.uid() == user));
     let numbers = mine.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     let mut nodes: Vec<RunningNode> = numbers.filter_map(|process| read_node(processes, process)).collect();
-    nodes.sort_by_key(|node| node.process);
+    nodes.order_by_key(|node| node.process);
     nodes
 }
 

@@ -12,7 +12,9 @@ use coreline_client::groups::{Description, Groups, Member};
 use coreline_client::in_words::printable;
 use coreline_client::offset_reset::state_with_members;
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::once;
 
 use crate::group::describe::{GROUP, assigned, or_dash};
 use std::path::PathBuf;
@@ -219,7 +221,7 @@ fn reset_offsets(groups: &mut Groups, args: &Args, name: &str) -> ToolResult {
     if args.execute {
         groups.alter_share_offsets(name, &plan)?;
     }
-    let planned = BTreeMap::from([(name.to_owned(), plan)]);
+    let planned: BTreeMap<String, _> = once((name.to_owned(), plan)).gather();
     print(&if args.export { new_offsets::export(&planned) } else { new_offsets::table(&planned) });
     Ok(())
 }

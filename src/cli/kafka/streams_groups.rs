@@ -13,6 +13,7 @@ use crate::terminal::note;
 use clap::{ArgGroup, Parser};
 use coreline_client::groups::{Groups, named_partitions};
 use coreline_client::in_words::printable;
+use coreline_formats::cold::Gather;
 use coreline_formats::failure;
 use kafka_protocol::messages::streams_group_describe_response::{DescribedGroup, Subtopology};
 use std::collections::{BTreeMap, BTreeSet};
@@ -132,9 +133,7 @@ fn internal_topics(group: &DescribedGroup) -> BTreeSet<String> {
     let all =
         subtopologies(group).flat_map(|each| each.state_changelog_topics.iter().chain(&each.repartition_source_topics));
     let prefix = format!("{}-", group.group_id.0);
-    all.map(|topic| topic.name.to_string())
-        .filter(|name| name.starts_with(&prefix) && !is_source(group, name))
-        .collect()
+    all.map(|topic| topic.name.to_string()).filter(|name| name.starts_with(&prefix) && !is_source(group, name)).gather()
 }
 
 fn delete(groups: &mut Groups, args: &Args, names: &BTreeSet<String>) -> ToolResult {

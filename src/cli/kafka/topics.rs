@@ -14,6 +14,7 @@ use coreline_client::topic_changes::{Mode, NewPartitions, NewTopic};
 use coreline_client::topic_partitions::{PARTITIONS_MAX, describe_topics};
 use coreline_client::{Admin, check_code, error_message, repeated};
 use coreline_connection::Client;
+use coreline_formats::cold::Order;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
 use coreline_formats::{Error, failure};
@@ -304,7 +305,7 @@ fn describe(client: &mut Client, args: &Args) -> ToolResult {
         }
         let of_topic = minimums.of_topic(own);
         let mut partitions = topic.partitions;
-        partitions.sort_by_key(|p| p.partition_index);
+        partitions.order_by_key(|p| p.partition_index);
         let is_shown = |p: &&Partition| {
             shows(args, p, replication_factor(p, moving(p)), minimums.standing(of_topic, p, moving(p)))
         };

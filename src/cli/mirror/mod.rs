@@ -21,6 +21,7 @@ use coreline_client::mirrors::{alter, describe, describe_as};
 use coreline_cluster::controller::mirrors::LinkChange;
 use coreline_cluster::controller::mirrors::applications::Application;
 use coreline_connection::Client;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, MirrorRow, SecuritySettings, TopicRow, flag};
 use coreline_formats::{Error, failure};
@@ -205,7 +206,7 @@ enum Command {
 
 impl Command {
     fn options(&self) -> Options {
-        let (set, mut options) = (|names: &[String]| names.iter().cloned().collect(), Options::default());
+        let (set, mut options) = (|names: &[String]| names.iter().cloned().gather(), Options::default());
         match self {
             Self::Plan(link) | Self::Create { link, .. } | Self::Reverse { link, .. } => {
                 options.change = link.filters.change(None)

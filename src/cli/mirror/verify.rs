@@ -65,7 +65,8 @@ impl Side<'_> {
     }
 
     fn headers(&mut self, offset: i64) -> Result<Vec<RecordBatchHeader>, Error> {
-        let positions = Positions::from([(self.topic.to_owned(), [(self.index, offset)].into())]);
+        let mut positions = Positions::new();
+        positions.entry(self.topic.to_owned()).or_default().insert(self.index, offset);
         let limits = FetchLimits { wait: Duration::ZERO, partition_bytes: FETCH_BYTES };
         let found =
             self.call(|client| client.fetch_batches(&positions, limits))?.pop().ok_or("the response is empty")?;

@@ -9,10 +9,12 @@ use coreline_client::acls::{Entry, Pattern, Resource};
 use coreline_client::{Admin, ClusterAccess, error_reason};
 use coreline_connection::Client;
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_security::Acl;
 use coreline_security::acl_binding::{Operation, Permission, ResourceKind, WILDCARD};
 use std::collections::BTreeSet;
+use std::iter::once;
 
 const OPEN_WITHOUT_ACLS: &str = "allow.everyone.if.no.acl.found";
 
@@ -26,7 +28,7 @@ pub(crate) fn lost<'a>(
     backed_up: impl IntoIterator<Item = &'a Acl>,
 ) -> Result<Vec<String>, Error> {
     let mut before: BTreeSet<Entry> =
-        backed_up.into_iter().filter(|acl| acl.is_about(ResourceKind::Topic, from)).map(entry).collect();
+        backed_up.into_iter().filter(|acl| acl.is_about(ResourceKind::Topic, from)).map(entry).gather();
     if from == to && before.is_empty() {
         return Ok(Vec::new());
     }
@@ -55,9 +57,9 @@ fn entry(acl: &Acl) -> Entry {
 /// Returns the ACLs that apply to a name. A cluster without an authorizer has none.
 fn about(client: &mut Client, name: &str) -> Result<BTreeSet<Entry>, Error> {
     let wanted = Resource { kind: ResourceKind::Topic.code(), name: name.to_owned(), pattern: Pattern::Match as i8 };
-    match Admin::new(client).describe_acls(&BTreeSet::from([wanted]), error_reason) {
+    match Admin::new(client).describe_acls(&once(wanted).gather(), error_reason) {
         Err(why) if why.has_code(ErrorCode::SecurityDisabled) => Ok(BTreeSet::new()),
-        found => Ok(found?.into_values().flatten().collect()),
+        found => Ok(found?.into_values().flatten().gather()),
     }
 }
 

@@ -10,7 +10,9 @@ use coreline_config::retention::Changes;
 use coreline_connection::Client;
 use coreline_desired_state::state::{is_internal, is_of_brokers};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use std::collections::BTreeMap;
+use std::iter::once;
 
 /// Refuses new settings that delete records, unless that is accepted.
 pub(super) fn check_loss(
@@ -19,12 +21,9 @@ pub(super) fn check_loss(
     (name, settings): (&str, &[NewSetting<'_>]),
     is_accepted: bool,
 ) -> Result<(), Error> {
-    let changes = settings.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect();
-    let cuts = record_loss::cuts(
-        client,
-        BTreeMap::from([(name.to_owned(), changes)]),
-        (Source::DynamicDefaultBroker, &Changes::new()),
-    )?;
+    let changes: Changes = settings.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).gather();
+    let of_topics: BTreeMap<String, Changes> = once((name.to_owned(), changes)).gather();
+    let cuts = record_loss::cuts(client, of_topics, (Source::DynamicDefaultBroker, &Changes::new()))?;
     record_loss::check_accepted(client, &record_loss::count(access, &cuts)?, is_accepted)
 }
 

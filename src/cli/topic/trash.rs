@@ -12,6 +12,7 @@ use coreline_client::trash::{contents, id_of, problems, send};
 use coreline_client::{ClusterAccess, now_ms, running_groups};
 use coreline_connection::Client;
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::{decode_id, encode_id};
 use coreline_formats::protocol::manage_trash::{ManageTrashRequest, PURGE, REPLACE, TrashedTopic, UNDELETE};
@@ -179,7 +180,7 @@ fn note_effects(topic: &TrashedTopic, name: &str) {
 fn holders(client: &mut Client, args: &UndeleteArgs) -> Result<BTreeMap<String, TopicId>, Error> {
     let found =
         client.metadata(Some(&args.next_names()))?.topics.into_iter().filter(|(_, topic)| topic.error_code == 0);
-    Ok(found.map(|(name, topic)| (name, TopicId(topic.id))).collect())
+    Ok(found.map(|(name, topic)| (name, TopicId(topic.id))).gather())
 }
 
 pub(super) fn undelete(

@@ -6,8 +6,10 @@ use crate::terminal::note;
 use coreline_client::in_words::{counted, printable};
 use coreline_client::now_ms;
 use coreline_client::topic_use::{Use, Uses};
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use serde_json::Value;
+use std::iter::once;
 use std::time::Duration;
 
 /// The rest of a description is of use during an outage, so a broker that hangs is not waited for long.
@@ -18,7 +20,7 @@ const NAMED_MAX: usize = 20;
 /// Asks for the use of topics, and says what may be missing. A failure is no reason to withhold the rest of the output.
 pub(super) fn gather(common: &CommonArgs, names: &[String]) -> Uses {
     let gathered = common.access(TIMEOUT).and_then(|access| Uses::gather(&access, names, true));
-    let uses = gathered.unwrap_or_else(|why| Uses { failures: [why.into_message()].into(), ..Uses::default() });
+    let uses = gathered.unwrap_or_else(|why| Uses { failures: once(why.into_message()).gather(), ..Uses::default() });
     // Kafka tells nothing, which needs no warning each time.
     if uses.topics.is_empty() || uses.topics.values().any(|each| each.times.is_some()) {
         uses.failures

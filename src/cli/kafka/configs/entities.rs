@@ -3,6 +3,7 @@
 use super::plural;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use coreline_client::settings::Kind;
+use coreline_formats::cold::Order;
 use coreline_formats::{Error, failure};
 use std::net::{IpAddr, ToSocketAddrs};
 
@@ -122,7 +123,7 @@ impl clap::FromArgMatches for EntityNames {
         let mut found: Vec<(usize, String)> = places("entity_name").zip(names).collect();
         let (count, place) = (matches.get_count("entity_default"), places("entity_default").max().unwrap_or_default());
         found.extend((0..count).map(|_| (place, String::new())));
-        found.sort_by_key(|(place, _)| *place);
+        found.order_by_key(|(place, _)| *place);
         Ok(Self(found.into_iter().map(|(_, name)| name).collect()))
     }
 

@@ -8,6 +8,7 @@
 //! Only `d` is missing. A group at 101 continues at 101. One at 103 or later continues at 102, because it has not read `x`.
 
 use coreline_client::fetched_records::Record;
+use coreline_formats::cold::Gather;
 use ring::digest::{Context, SHA256};
 use std::collections::BTreeMap;
 
@@ -72,7 +73,7 @@ pub(super) struct Matcher<'a> {
 
 impl<'a> Matcher<'a> {
     pub(super) fn new(here: &'a [Fingerprint], habits: Habits) -> Self {
-        let last = here.iter().enumerate().filter_map(|(at, record)| Some((record.key?, (at, false)))).collect();
+        let last = here.iter().enumerate().filter_map(|(at, record)| Some((record.key?, (at, false)))).gather();
         Self { here, compacts: habits.compacts, last, matched: 0, pairs: Vec::new(), first_foreign: None }
     }
 

@@ -19,6 +19,7 @@ use coreline_client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOption
 use coreline_client::record_sender::{BUFFER_BYTES, LineError, SendOptions, Sender};
 use coreline_client::settings::{Kind, key_and_value};
 use coreline_connection::{Compression, ConnectOptions, NewRecord, OffsetSpec};
+use coreline_formats::cold::Gather;
 use coreline_formats::protocol::mirror::{MirrorRow, TopicRow};
 use coreline_formats::{Error, failure};
 use matching::{Fingerprint, Habits, Matcher, timestamp};
@@ -304,7 +305,7 @@ pub(super) fn run(args: &CopyBackArgs, common: &CommonArgs) -> Result<String, Er
     let (mirror, _) = describe_one(client, &args.name)?;
     let is_related = |other: &MirrorRow| other.source_cluster_id == mirror.source_cluster_id;
     let rows = describe(client, "")?.into_iter().filter(is_related).flat_map(|other| other.topics);
-    let mirrored = rows.map(|row| (row.name.clone(), row)).collect();
+    let mirrored = rows.map(|row| (row.name.clone(), row)).gather();
     let options = options_of_file(args.source_config.as_deref(), TIMEOUT.into())?;
     let mut source = Side::connect("the source", &mirror.source, options)?;
     super::verify::check_source(source.reader.leaders(), &mirror)?;
@@ -312,7 +313,7 @@ pub(super) fn run(args: &CopyBackArgs, common: &CommonArgs) -> Result<String, Er
     let mut rollback = Rollback { here, source, mirrored, is_dry_run: args.dry_run.is_on };
 
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    let mut groups: BTreeMap<String, Offsets> = args.groups.iter().map(|id| (id.clone(), Offsets::new())).collect();
+    let mut groups: BTreeMap<String, Offsets> = args.groups.iter().map(|id| (id.clone(), Offsets::new())).gather();
     let again = |why: Error| why.reworded(|why| format!("{why}. The command can be repeated."));
     for (at, mut task) in rollback.plan(args)? {
         let count =
