@@ -5,12 +5,14 @@ pub(crate) mod flags;
 use super::CommonArgs;
 use super::table::{joined, table};
 use crate::dry_run::DryRun;
+use crate::json_records::object_of;
 use crate::refusal::refusal;
 use coreline_client::acls::{Bindings, Entry, Resource, acls_of};
 use coreline_client::in_words::{not_found, printable};
 use coreline_client::{Admin, error_reason, is_coreline};
 use coreline_connection::Client;
 use coreline_desired_state::access::dormant_denial;
+use coreline_formats::cold::{Gather, Order};
 use coreline_formats::{Error, failure};
 use coreline_security::acl_binding::{PatternKind, ResourceKind};
 use coreline_security::{Acl, acl_mistakes};
@@ -102,7 +104,7 @@ pub(crate) fn run(args: &AclArgs) -> Result<String, Error> {
             let mut client = connect()?;
             if dry_run.is_on {
                 // This fails if the cluster has no authorizer.
-                Admin::new(&mut client).describe_acls(&wanted.keys().cloned().collect(), error_reason)?;
+                Admin::new(&mut client).describe_acls(&wanted.keys().cloned().gather(), error_reason)?;
             } else {
                 wanted.iter().try_for_each(|(resource, entries)| {
                     Admin::new(&mut client).create_acls(resource, entries, error_reason)
@@ -124,9 +126,9 @@ pub(crate) fn run(args: &AclArgs) -> Result<String, Error> {
         entries.iter().map(|entry| entry.names().into_iter().chain(resource.names()).map(str::to_owned).collect())
     });
     let mut rows: Vec<Vec<String>> = rows.collect();
-    rows.sort();
+    rows.order();
     if args.common.json {
-        let objects = rows.into_iter().map(|row| COLUMNS.iter().map(|(key, _)| *key).zip(row).collect::<Value>());
+        let objects = rows.into_iter().map(|row| object_of(COLUMNS.iter().map(|(key, _)| *key).zip(row)));
         return Ok(format!("{}\n", objects.collect::<Value>()));
     }
     Ok(format!("{done}{}", table(&COLUMNS.map(|(_, heading)| heading), 0..0, &rows)))
@@ -182,7 +184,7 @@ fn matching(
             || entries.contains(found)
             || entries.contains(&Entry { operation: ANY_OPERATION, ..found.clone() })
     };
-    let found = Admin::new(client).describe_acls(&BTreeSet::from([filter.clone()]), error_reason)?.into_iter();
+    let found = Admin::new(client).describe_acls(&std::iter::once(filter.clone()).gather(), error_reason)?.into_iter();
     let found = found.flat_map(|(resource, all)| all.into_iter().map(move |entry| (resource.clone(), entry)));
     Ok(found.filter(|(_, entry)| matches(entry)).collect())
 }

@@ -3,6 +3,7 @@
 
 use super::{CommonArgs, latency, status, top};
 use crate::client_config::options_of_file;
+use crate::json_records::object_of;
 use bytes::Bytes;
 use coreline_broker::diagnostics::without_url_credentials;
 use coreline_client::each_node::{NodeClient, brokers, on_each};
@@ -14,6 +15,7 @@ use coreline_client::traffic::{Order, Traffic, View};
 use coreline_client::{Admin, ClusterAccess, error_reason};
 use coreline_config::Source;
 use coreline_connection::{Client, ConnectOptions};
+use coreline_formats::cold::Gather;
 use coreline_formats::protocol::describe_diagnostics::DescribeDiagnosticsRequest;
 use coreline_formats::protocol::describe_latency::DescribeLatencyRequest;
 use coreline_formats::{Error, failure};
@@ -167,7 +169,7 @@ fn impatient(options: &ConnectOptions) -> ConnectOptions {
 fn silent_nodes(nodes: &mut [NodeClient], options: &ConnectOptions) -> BTreeMap<i32, Error> {
     let connect = |node: &NodeClient| Client::connect(&node.address, impatient(options)).map(drop);
     let greeted = on_each(nodes, |node| Ok(connect(node).or_else(|_| connect(node))?));
-    nodes.iter().zip(greeted).filter_map(|(node, greeted)| Some((node.id, greeted.err()?))).collect()
+    nodes.iter().zip(greeted).filter_map(|(node, greeted)| Some((node.id, greeted.err()?))).gather()
 }
 
 /// Adds the files about the whole cluster. Returns its controllers, as far as they are known.
@@ -201,7 +203,7 @@ fn topics(access: &ClusterAccess) -> Result<Value, Error> {
         for result in Admin::new(&mut client).describe_configs(Kind::Topic, some, None, Extra::Nothing)? {
             let own = result.configs.iter().filter(|config| config.config_source == Source::Topic.wire());
             if let Some(topic) = all.get_mut(result.resource_name.as_str()).filter(|_| result.error_code == 0) {
-                topic["configs"] = own.map(|config| (config.name.as_str(), config.value.as_deref())).collect();
+                topic["configs"] = object_of(own.map(|config| (config.name.as_str(), config.value.as_deref())));
             }
         }
     }

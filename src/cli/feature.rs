@@ -7,6 +7,7 @@ use coreline_client::features::{UPGRADE, downgrade, leave_out_missing, levels_of
 use coreline_client::in_words::not_found;
 use coreline_client::release_versions::{level_name, parse_level};
 use coreline_client::{Admin, check_with_reason};
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use kafka_protocol::messages::ApiVersionsResponse;
 use serde_json::{Value, json};
@@ -96,7 +97,7 @@ fn levels(described: &ApiVersionsResponse) -> BTreeMap<&str, [i16; 3]> {
         let level = finalized.map_or(0, |finalized| finalized.max_version_level);
         (feature.name.as_str(), [level, feature.min_version, feature.max_version])
     });
-    all.collect()
+    all.gather()
 }
 
 fn list(known: &BTreeMap<&str, [i16; 3]>, as_json: bool) -> String {

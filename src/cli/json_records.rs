@@ -6,6 +6,7 @@ use bytes::Bytes;
 use coreline_client::now_ms;
 pub(super) use coreline_client::record_json::{text_or_hex, write_line};
 use coreline_connection::NewRecord;
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use serde_json::Value;
 
@@ -69,6 +70,11 @@ fn bytes_of(written: &str) -> Result<Option<Bytes>, Error> {
     let digits = written.strip_prefix(r#"{"hex":""#).and_then(|rest| rest.strip_suffix(r#""}"#));
     let bytes = digits.and_then(|digits| hex::decode(digits).ok());
     Ok(Some(bytes.map_or_else(|| written.to_owned().into(), Bytes::from)))
+}
+
+/// Returns a JSON object. Collecting the fields into a `Value` would compile a sort for each caller.
+pub(crate) fn object_of<K: Into<String>, V: Into<Value>>(fields: impl IntoIterator<Item = (K, V)>) -> Value {
+    Value::Object(fields.into_iter().map(|(name, value)| -> (String, Value) { (name.into(), value.into()) }).gather())
 }
 
 #[cfg(test)]

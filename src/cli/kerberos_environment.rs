@@ -2,6 +2,7 @@
 //! `ticketCache` in `sasl.jaas.config` name must be there, too: a login with another key would surprise everybody.
 
 use coreline_config::BrokerConfig;
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use coreline_security::settings::{ClientLogin, KerberosService, KerberosVariable};
 use std::collections::BTreeSet;
@@ -26,7 +27,7 @@ pub(super) fn check_client(login: &ClientLogin) -> Result<(), Error> {
 
 /// Returns the files in which the library finds keys and tickets of a node.
 pub(super) fn files_of_node(config: &BrokerConfig) -> BTreeSet<PathBuf> {
-    of_node(config).iter().map(|(_, name)| PathBuf::from(path(name))).collect()
+    of_node(config).iter().map(|(_, name)| PathBuf::from(path(name))).gather()
 }
 
 fn of_process(name: &str) -> Option<String> {
@@ -52,7 +53,7 @@ fn path(name: &str) -> &str {
 fn check(wanted: Vec<KerberosVariable>, find: impl Fn(&str) -> Option<String>) -> Result<(), Error> {
     let is_missing = |(name, value): &KerberosVariable| find(name).is_none_or(|found| path(&found) != path(value));
     let missing = wanted.into_iter().filter(is_missing).map(|(name, value)| format!("{name}={value}"));
-    let missing: Vec<String> = missing.collect::<BTreeSet<_>>().into_iter().collect();
+    let missing: Vec<String> = missing.gather::<BTreeSet<String>>().into_iter().collect();
     if missing.is_empty() {
         return Ok(());
     }

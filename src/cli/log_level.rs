@@ -8,6 +8,7 @@ use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_client::settings::{Kind, key_and_value};
 use coreline_client::{Admin, check_with_reason, refused_with_reason};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
@@ -76,7 +77,7 @@ fn change_and_describe(node: &mut NodeClient, args: &LogLevelArgs) -> Result<Lev
     }
     let found = Admin::new(client).describe_resource(Kind::BrokerLogger, &name)?;
     check_with_reason(found.error_code, found.error_message.as_deref())?;
-    let mut levels: Levels = found.configs.iter().map(key_and_value).collect();
+    let mut levels: Levels = found.configs.iter().map(key_and_value).gather();
     if args.dry_run.is_on {
         // Only the broker knows the level to which a logger returns.
         levels.extend(
@@ -98,7 +99,7 @@ fn to_text(results: &[(i32, Result<Levels, Error>)]) -> String {
     let known: Vec<(String, &Levels)> =
         results.iter().filter_map(|(id, result)| Some((format!("Broker {id}"), result.as_ref().ok()?))).collect();
     let loggers: BTreeSet<(bool, &String)> =
-        known.iter().flat_map(|(_, levels)| levels.keys()).map(|logger| (logger != ROOT_LOGGER, logger)).collect();
+        known.iter().flat_map(|(_, levels)| levels.keys()).map(|logger| (logger != ROOT_LOGGER, logger)).gather();
     let row = |(_, logger): (bool, &String)| {
         let levels = known.iter().map(|(_, levels)| levels.get(logger).map_or("-", String::as_str));
         std::iter::once(logger.as_str()).chain(levels).map(str::to_owned).collect()

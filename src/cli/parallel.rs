@@ -1,6 +1,7 @@
 //! Work on several threads at once.
 
 use super::terminal::with_progress;
+use coreline_formats::cold::Order;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -34,7 +35,7 @@ pub(super) fn in_parallel<T: Send, E: Send>(
         });
     });
     let mut results = results.into_inner().expect("no worker panics with the lock");
-    results.sort_by_key(|(number, _)| *number);
+    results.order_by_key(|(number, _)| *number);
     results.into_iter().map(|(_, result)| result).collect()
 }
 

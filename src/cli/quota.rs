@@ -3,15 +3,17 @@
 use super::CommonArgs;
 use super::table::{joined, table};
 use crate::dry_run::DryRun;
+use crate::json_records::object_of;
 use clap::builder::NonEmptyStringValueParser as NonEmpty;
 use coreline_client::Admin;
 use coreline_client::in_words::not_found;
 use coreline_client::quotas::{CLIENT_ID, IP, QuotaFilter, USER, parse_key, parse_quota};
 use coreline_connection::Client;
+use coreline_formats::cold::{Gather, Order};
 use coreline_formats::{Error, failure};
 use coreline_security::quota::QuotaKey;
 use kafka_protocol::messages::describe_client_quotas_response::EntryData;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -111,7 +113,7 @@ pub(crate) fn run(args: &QuotaArgs) -> Result<String, Error> {
         Action::Set { entity, quotas, dry_run } => {
             let entity = entity.entity()?;
             let set: BTreeMap<_, _> =
-                quotas.iter().map(|(key, value)| (key.name().to_owned(), value.to_string())).collect();
+                quotas.iter().map(|(key, value)| (key.name().to_owned(), value.to_string())).gather();
             Admin::new(&mut connect()?).set_and_delete_quotas(&entity, &set, &[], dry_run.mode())?;
             let values = quotas.iter().map(|(key, value)| (key.name().to_owned(), *value)).collect();
             (dry_run.words("Set:\n", "Would set:\n"), vec![Quotas::of(&entity, values)])
@@ -173,10 +175,11 @@ impl Quotas {
 /// An entity has only the keys of its parts. `null` stands for the default, as in Kafka's protocol.
 fn to_json(all: &[Quotas]) -> String {
     let object = |Quotas { names, values }: &Quotas| {
-        let parts = PARTS.iter().zip(names).filter_map(|((_, key), name)| {
-            Some(((*key).to_owned(), json!(Some(name.as_ref()?).filter(|name| !name.is_empty()))))
-        });
-        json!({ "entity": parts.collect::<Map<_, _>>(), "quotas": values.iter().cloned().collect::<Value>() })
+        let parts = PARTS
+            .iter()
+            .zip(names)
+            .filter_map(|((_, key), name)| Some((*key, json!(Some(name.as_ref()?).filter(|name| !name.is_empty())))));
+        json!({ "entity": object_of(parts), "quotas": object_of(values.iter().cloned()) })
     };
     format!("{}\n", all.iter().map(object).collect::<Value>())
 }
@@ -193,6 +196,6 @@ fn to_text(all: &[Quotas]) -> String {
             names.into_iter().map(str::to_owned).chain([key.clone(), value.to_string()]).collect::<Vec<_>>()
         }));
     }
-    rows.sort();
+    rows.order();
     table(&["User", "Client id", "IP", "Quota", "Value"], 4.., &rows)
 }

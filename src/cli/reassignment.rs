@@ -16,6 +16,7 @@ use coreline_client::reassignments::plan::{Plan, Replicas, in_words, propose, to
 use coreline_client::reassignments::{Reassignments, directories, throttles};
 use coreline_cluster::controller::replica_placement::Candidate;
 use coreline_connection::Client;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::balance::Scope;
 use coreline_formats::{Error, failure};
@@ -134,7 +135,7 @@ pub(crate) fn run(args: &ReassignmentArgs) -> Result<String, Error> {
                     not_found("a reassignment of topic", topic)
                 ));
             }
-            dry_run.or_else(|| send(client, &going_on.keys().map(|at| (at.clone(), None)).collect()))?;
+            dry_run.or_else(|| send(client, &going_on.keys().map(|at| (at.clone(), None)).gather()))?;
             let next = if as_json { "" } else { "A throttle stays until you run 'coreline reassignment finish'.\n" };
             Ok(listed(&going_on, &BTreeMap::new(), dry_run.words("Cancelled:\n", "Would cancel:\n"), as_json) + next)
         }
@@ -160,7 +161,7 @@ pub(crate) fn run(args: &ReassignmentArgs) -> Result<String, Error> {
 
 /// Returns the replicas of all partitions of these topics, which must exist.
 fn replicas_of(client: &mut Client, topics: &[String]) -> Result<Replicas, Error> {
-    let found = Admin::new(client).replicas_of_topics(&topics.iter().map(String::as_str).collect())?;
+    let found = Admin::new(client).replicas_of_topics(&topics.iter().map(String::as_str).gather())?;
     match topics.iter().find(|topic| !found.contains_key(&((*topic).clone(), 0))) {
         Some(topic) => Err(not_hosted("topic", topic).into()),
         None => Ok(found),
@@ -193,7 +194,7 @@ fn start(
     };
     plan.check()?;
     let wanted = plan.replicas();
-    let now = Admin::new(client).replicas_of_topics(&wanted.keys().map(|(topic, _)| topic.as_str()).collect())?;
+    let now = Admin::new(client).replicas_of_topics(&wanted.keys().map(|(topic, _)| topic.as_str()).gather())?;
     if let Some(missing) = wanted.keys().find(|at| !now.contains_key(*at)) {
         return Err(not_hosted("partition", in_words(missing)).into());
     }
@@ -213,7 +214,7 @@ fn start(
                 rate.try_into().unwrap_or(i64::MAX),
             )?;
         }
-        send(client, &wanted.iter().map(|(at, ids)| (at.clone(), Some(ids.clone()))).collect())?;
+        send(client, &wanted.iter().map(|(at, ids)| (at.clone(), Some(ids.clone()))).gather())?;
         if let Some((at, id)) = directories::begin_moves(brokers, plan.directories, REPLICA_WITHIN, |_, _| {})?.first()
         {
             return Err(failure!(
@@ -241,7 +242,7 @@ fn start(
 fn waits(common: &CommonArgs) -> Option<BTreeMap<TopicPartition, String>> {
     let mut balancer = Balancer::connect(&common.access(WAITS_WITHIN).ok()?).ok()?;
     let state = balancer.describe(Scope::Current, -1, Duration::ZERO).ok()?;
-    Some(state.moving.listed.into_iter().map(|row| (row.topic, row.partition)).zip(state.waits.0).collect())
+    Some(state.moving.listed.into_iter().map(|row| (row.topic, row.partition)).zip(state.waits.0).gather())
 }
 
 fn listed(all: &Reassignments, waits: &BTreeMap<TopicPartition, String>, title: &str, as_json: bool) -> String {

@@ -12,6 +12,7 @@ use coreline_config::Source;
 use coreline_config::deletion::{PROTECTION, is_protected, protected_message};
 use coreline_config::retention::{Changes, Cut, KEYS, Log, Sources, decides};
 use coreline_connection::{Client, OffsetSpec};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::{Error, failure};
 use coreline_security::acl_binding::{PatternKind, ResourceKind};
@@ -50,7 +51,7 @@ pub(crate) fn cuts(
         let synonyms = settings.iter().flat_map(|setting| &setting.synonyms);
         let values =
             synonyms.filter_map(|one| Some(((one.name.to_string(), one.source), one.value.as_ref()?.to_string())));
-        let before = Sources(values.collect());
+        let before = Sources(values.gather());
         let cut = of_topics.get(name).and_then(|changes| before.cut_by(changes, of_brokers));
         cuts.extend(cut.map(|cut| (name.to_owned(), cut)));
     })?;
@@ -67,7 +68,7 @@ pub(crate) fn sees_all_topics(client: &mut Client) -> Result<bool, Error> {
         all => all?,
     };
     // No topic has a tilde, so such a name matches only prefixes and the wildcard.
-    let mut names = BTreeSet::from(["~".to_owned()]);
+    let mut names: BTreeSet<String> = std::iter::once("~".to_owned()).gather();
     for acl in acls_of(&all).filter(|acl| acl.resource == ResourceKind::Topic) {
         names.insert(if acl.pattern == PatternKind::Prefixed { acl.name + "~" } else { acl.name });
     }
@@ -99,7 +100,7 @@ pub(crate) fn count(access: &ClusterAccess, cuts: &BTreeMap<String, Cut>) -> Res
     };
     let by_topic = grouped(partitions.iter().map(|at| (at.0.as_str(), records(at))));
     let sum = |name: &str| by_topic.get(name)?.iter().try_fold(0_i64, |sum, one| Some(sum.saturating_add((*one)?)));
-    Ok(cuts.keys().map(|name| (name.clone(), sum(name))).filter(|(_, records)| *records != Some(0)).collect())
+    Ok(cuts.keys().map(|name| (name.clone(), sum(name))).filter(|(_, records)| *records != Some(0)).gather())
 }
 
 /// Refuses losses unless they are accepted, and then prints them.
@@ -115,7 +116,7 @@ pub(crate) fn check_accepted(client: &mut Client, losses: &Losses, is_accepted: 
     let (names, mut protected) = (Vec::from_iter(losses.keys().map(String::as_str)), None);
     Admin::new(client).settings_of_topics(&names, Some(&[PROTECTION]), |name, settings| {
         let values = settings.iter().filter_map(|one| Some((one.name.to_string(), one.value.as_ref()?.to_string())));
-        if is_protected(&values.collect()) {
+        if is_protected(&values.gather()) {
             protected.get_or_insert_with(|| protected_message(name));
         }
     })?;

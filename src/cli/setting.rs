@@ -15,6 +15,7 @@ use coreline_client::{Admin, ClusterAccess, refused_with_reason};
 use coreline_config::retention::{Changes, decides};
 use coreline_config::{Source, Unused, topic_key, unused_settings};
 use coreline_connection::Client;
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -137,7 +138,7 @@ fn check_effect(unused: &[Unused]) -> Result<(), Error> {
 /// broker may come to lead any.
 fn check_loss(args: &SettingArgs, client: &mut Client, changes: &[(&str, Option<String>)]) -> Result<(), Error> {
     let changes = changes.iter().filter(|(key, _)| decides(key));
-    let changes: Changes = changes.map(|(key, value)| ((*key).to_owned(), value.clone())).collect();
+    let changes: Changes = changes.map(|(key, value)| ((*key).to_owned(), value.clone())).gather();
     if changes.is_empty() {
         return Ok(());
     }
@@ -168,7 +169,7 @@ pub(crate) fn settings_of_a_broker(access: &ClusterAccess) -> Option<BTreeMap<St
         let id = node.id.to_string();
         Admin::new(node.client().ok()?).settings(Kind::Broker, &id).ok()
     })?;
-    Some(found.iter().map(|one| (one.name.to_string(), one.value.as_deref().map(str::to_owned))).collect())
+    Some(found.iter().map(|one| (one.name.to_string(), one.value.as_deref().map(str::to_owned))).gather())
 }
 
 /// Names the brokers on which a change for all brokers has no effect.

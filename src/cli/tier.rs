@@ -15,6 +15,7 @@ use coreline_client::in_words::{bytes, counted, not_found, printable};
 use coreline_cluster::controller::object_store::production_of;
 use coreline_config::tiering::URL;
 use coreline_config::{BrokerConfig, Override};
+use coreline_formats::cold::Order;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::{Error, failure};
 use coreline_io::objects::ObjectStore;
@@ -171,7 +172,7 @@ async fn inspect(args: &StoreArgs, verifies: bool) -> Result<Report, Error> {
             Err(problem) => report.problems.push(problem),
         }
     }
-    report.partitions.sort_by(|(a, of_a, _), (b, of_b, _)| (&of_a.topic, a).cmp(&(&of_b.topic, b)));
+    report.partitions.order_by(|(a, of_a, _), (b, of_b, _)| (&of_a.topic, a).cmp(&(&of_b.topic, b)));
     let verified = report.partitions.iter().filter_map(|(.., verified)| verified.as_ref());
     report.problems.extend(verified.flat_map(|verified| verified.problems.clone()));
     report.backup = BackupReport::read(&bucket, &archive, args.topic.as_deref(), verifies).await?;

@@ -3,6 +3,7 @@
 mod renew;
 
 use crate::dry_run::DryRun;
+use crate::json_records::object_of;
 use crate::log::data_dir::sync_dir;
 use crate::units::{DAY_MS, milliseconds};
 use clap::Subcommand;
@@ -10,7 +11,7 @@ use coreline_client::repeated;
 use coreline_config::Endpoint;
 use coreline_formats::{Error, failure};
 use coreline_security::certificate_authority::Authority;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::ops::Range;
@@ -222,8 +223,7 @@ pub(crate) fn replace(path: &Path, text: &str) -> Result<(), Error> {
 
 /// Returns the paths of the files in JSON, by the names of their owners.
 fn files_json(authority: &Path, nodes: &[Owner<'_>], clients: &[Owner<'_>]) -> String {
-    let files =
-        |owners: &[Owner<'_>]| Value::from_iter(owners.iter().map(|one| (one.name, one.file.to_string_lossy())));
+    let files = |owners: &[Owner<'_>]| object_of(owners.iter().map(|one| (one.name, one.file.to_string_lossy())));
     format!(
         "{}\n",
         json!({ "authority": authority.to_string_lossy(), "nodes": files(nodes), "clients": files(clients) })
@@ -344,7 +344,7 @@ mod tests {
         let output = run_init(directory.path(), "--json --host a,10.0.0.1 --client alice").expect("made");
         let file = |name: &str| Some(directory.path().join(name)).filter(|file| file.exists());
         let expected = json!({ "authority": file("ca.pem"), "nodes": { "a": file("a.pem") }, "clients": { "alice": file("alice.pem") } });
-        assert_eq!(serde_json::from_str::<Value>(&output).expect("JSON"), expected);
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&output).expect("JSON"), expected);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use super::CommonArgs;
 use super::table::table;
 use super::terminal;
+use crate::json_records::object_of;
 use crate::units::duration;
 use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_client::in_words::{printable, time};
@@ -137,7 +138,7 @@ pub(super) fn to_json(traffic: &Traffic, views: &[View], order: Order, limit: us
             };
             let labels = view.labels().iter().map(|(key, _)| *key).zip(row.labels.into_iter().map(label));
             let values = view.columns().iter().map(|column| column.key).zip(row.values.into_iter().map(Value::from));
-            labels.chain(values).collect()
+            object_of(labels.chain(values))
         };
         all.insert(view.name().0.to_owned(), traffic.rows(*view, order).into_iter().take(limit).map(object).collect());
     }

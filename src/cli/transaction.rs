@@ -5,6 +5,7 @@ use super::CommonArgs;
 use super::table::tabbed;
 use super::terminal::note;
 use crate::dry_run::DryRun;
+use crate::json_records::object_of;
 use crate::units::{MINUTE_MS, milliseconds};
 use coreline_client::in_words::{not_found, not_hosted, printable};
 use coreline_client::now_ms;
@@ -182,10 +183,8 @@ fn objects<const N: usize>(headers: &[&str; N], rows: &[[String; N]]) -> String 
         _ if cell == "None" => Value::Null,
         _ => json!(cell),
     };
-    let row = |row: &[String; N]| {
-        let fields = headers.iter().zip(row).map(|(header, cell)| ((*header).to_owned(), value(header, cell)));
-        Value::Object(fields.collect())
-    };
+    let row =
+        |row: &[String; N]| object_of(headers.iter().zip(row).map(|(header, cell)| (*header, value(header, cell))));
     format!("{}\n", Value::Array(rows.iter().map(row).collect()))
 }
 

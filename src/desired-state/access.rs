@@ -4,6 +4,7 @@ use crate::plan::Plan;
 use crate::state::State;
 use crate::summary::acl_in_words;
 use crate::write::resource_key;
+use coreline_formats::cold::Gather;
 use coreline_security::acl_binding::{CLUSTER_NAME, Operation, Permission, ResourceKind, WILDCARD};
 use coreline_security::acl_hosts::address;
 use coreline_security::acl_matching::{Client, Verdict};
@@ -64,13 +65,13 @@ impl Rights {
         let mut found: Vec<String> =
             plan.removed_acls.iter().filter(is_denial).map(|acl| format!("deletes '{}'", acl_in_words(acl))).collect();
         let resource = |acl: &Acl| format!("{} {}", resource_key(acl), acl.name);
-        let guarded: BTreeSet<String> = after.iter().map(resource).collect();
-        let emptied: BTreeSet<String> = plan.removed_acls.iter().map(resource).collect();
+        let guarded: BTreeSet<String> = after.iter().map(resource).gather();
+        let emptied: BTreeSet<String> = plan.removed_acls.iter().map(resource).gather();
         found.extend(emptied.difference(&guarded).map(|resource| {
             format!("deletes the last ACL of {resource}, which allow.everyone.if.no.acl.found would open to everyone")
         }));
         let denied = after.iter().filter(is_denial).filter(|acl| acl.principal.is_group());
-        let denied: BTreeSet<&str> = denied.map(|acl| acl.principal.name.as_str()).collect();
+        let denied: BTreeSet<&str> = denied.map(|acl| acl.principal.name.as_str()).gather();
         let freed = plan.removed_members.iter().filter(|(role, _)| denied.contains(role.as_str()));
         found.extend(freed.map(|(role, user)| format!("frees {user} from the denials of role {role}")));
         if self.0.roles().are_enabled() && !after.roles().are_enabled() && !denied.is_empty() {

@@ -15,6 +15,7 @@ use coreline_config::KeyScope;
 use coreline_config::backup::RESTORING_FROM;
 use coreline_config::deletion::{GUARDS, is_protected};
 use coreline_config::racks::MIN_RACKS;
+use coreline_formats::cold::Gather;
 use coreline_security::Acl;
 use coreline_security::acl_binding::{Operation, Permission};
 use coreline_security::acl_hosts::address;
@@ -87,7 +88,7 @@ pub fn plan(file: &File, cluster: &State, mirrored: &BTreeSet<String>, prunes: b
 /// Returns the changes that give the keys of `wanted` their values.
 fn set_values(wanted: &Settings, now: &Settings) -> Edits {
     let differing = wanted.iter().filter(|(key, to)| now.get(*key).is_none_or(|from| !is_same_value(key, from, to)));
-    differing.map(|(key, to)| (key.clone(), Edit { from: now.get(key).cloned(), to: Some(to.clone()) })).collect()
+    differing.map(|(key, to)| (key.clone(), Edit { from: now.get(key).cloned(), to: Some(to.clone()) })).gather()
 }
 
 /// A file that was written by hand, or exported from Kafka, lacks these settings, and the files of the nodes may lack them, too.
@@ -217,9 +218,9 @@ impl Planner<'_> {
         let file = self.file;
         let (Some(wanted), Some(now)) = (&file.state.quotas, &cluster.quotas) else { return };
         // An IPv6 address has several spellings, and the cluster's one counts.
-        let by_address: BTreeMap<_, _> = now.keys().filter_map(|entity| Some((address_of(entity)?, entity))).collect();
+        let by_address: BTreeMap<_, _> = now.keys().filter_map(|entity| Some((address_of(entity)?, entity))).gather();
         let spelt = |entity| address_of(entity).and_then(|ip| by_address.get(&ip).copied()).unwrap_or(entity);
-        let wanted: BTreeMap<_, _> = wanted.iter().map(|(entity, limits)| (spelt(entity).clone(), limits)).collect();
+        let wanted: BTreeMap<_, _> = wanted.iter().map(|(entity, limits)| (spelt(entity).clone(), limits)).gather();
         for (entity, &limits) in &wanted {
             for (key, to) in limits {
                 let from = now.get(entity).and_then(|limits| limits.get(key)).copied();

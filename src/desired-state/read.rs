@@ -6,6 +6,7 @@ use crate::state::{
 };
 use crate::yaml::{self, Entry, Node, Value};
 use coreline_formats::Error;
+use coreline_formats::cold::{Gather, Order};
 use coreline_formats::protocol::topic_name;
 use coreline_security::acl_binding::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind, WILDCARD};
 use coreline_security::acl_hosts::{address, check_host};
@@ -55,7 +56,7 @@ pub fn read(text: &str, units: Units) -> Result<File, Vec<Problem>> {
     };
     let (mut file, mut reader) = (File::default(), Reader { units, lines: BTreeMap::new(), problems: Vec::new() });
     reader.each(sections, |reader, section| reader.section(section, &mut file));
-    reader.problems.sort();
+    reader.problems.order();
     reader.problems.dedup();
     if reader.problems.is_empty() { Ok(File { lines: reader.lines, ..file }) } else { Err(reader.problems) }
 }
@@ -146,7 +147,8 @@ impl Reader {
             // A file that was cut off after a heading must not declare that there is nothing.
             _ if matches!(section.node.value, Value::Null) => {}
             "prefixes" => {
-                let checked = section.texts()?.into_iter().map(Prefixes::check).collect::<Result<_, _>>();
+                let checked: Result<BTreeSet<String>, _> =
+                    section.texts()?.into_iter().map(Prefixes::check).try_gather();
                 file.prefixes = Prefixes(checked.map_err(|why| section.wrong(why))?);
             }
             "settings" => state.settings = Some(self.settings(section.map()?, None)),

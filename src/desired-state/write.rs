@@ -4,6 +4,7 @@ use crate::read::{PREFIX, RESOURCES};
 use crate::state::{Prefixes, Quotas, Settings, State, Topic};
 use crate::yaml::{self, Node, Value};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_security::Acl;
 use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind, WILDCARD};
 use coreline_security::quota::EntityPart;
@@ -48,7 +49,9 @@ pub fn to_json(state: &State, prefixes: &Prefixes) -> Result<serde_json::Value, 
                 typed.filter(|typed| !is_quoted && *text == format!("{typed}")).unwrap_or_else(|| text.as_str().into())
             }
             Value::List(items) => items.iter().map(|item| convert(item)).collect(),
-            Value::Map(entries) => entries.iter().map(|entry| (entry.key.clone(), convert(&entry.node))).collect(),
+            Value::Map(entries) => serde_json::Value::Object(
+                entries.iter().map(|entry| (entry.key.clone(), convert(&entry.node))).gather(),
+            ),
         }
     }
     yaml::parse(&to_yaml(state, prefixes)).map(|root| convert(&root)).map_err(|problem| problem.message.into())

@@ -1,6 +1,7 @@
 //! Results as Markdown tables.
 
 use super::results::RunResult;
+use coreline_formats::cold::Order;
 use std::fmt::Write as _;
 
 /// A column of the table: title, number of decimals, value.
@@ -81,7 +82,7 @@ fn cell(value: Option<f64>, decimals: usize) -> String {
 /// Returns the median; for an even number of values, the larger one of the two middle values.
 fn median(values: impl Iterator<Item = Option<f64>>) -> Option<f64> {
     let mut values: Vec<f64> = values.flatten().collect();
-    values.sort_by(f64::total_cmp);
+    values.order_by(f64::total_cmp);
     values.get(values.len() / 2).copied()
 }
 

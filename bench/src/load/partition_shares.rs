@@ -3,6 +3,7 @@
 use super::topics::{create_if_missing, new_topic, offsets, serving_leaders, wait_until_ready};
 use super::{LoadError, Workload};
 use coreline_connection::{Client, OffsetSpec, Positions};
+use coreline_formats::cold::Order;
 
 /// The partitions of one connection: the broker at `address` leads all of them.
 #[derive(Clone, Debug)]
@@ -32,7 +33,7 @@ pub(super) fn prepare(client: &mut Client, workload: &Workload) -> Result<Vec<Sh
             shares.push(Share { address: address.clone(), partitions });
         }
     }
-    shares.sort_by_key(|share| share.partitions[0]);
+    shares.order_by_key(|share| share.partitions[0]);
     // If there are more connections than partitions, several connections use the same partitions.
     let dealt = shares.len();
     for i in dealt..workload.connections {

@@ -2,6 +2,7 @@
 
 use super::{LoadError, TIMEOUT};
 use coreline_connection::{Cause, Client, Cluster, ConnectOptions, OffsetSpec, retry, topic_name};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -87,7 +88,7 @@ pub(super) fn offsets(
         Ok(offset) => Ok((partition, offset)),
         Err(code) => Err(LoadError::Refused { what: format!("list offsets of {topic}-{partition}"), code }),
     };
-    leader.list_offsets(topic, partitions, which)?.into_iter().map(accepted).collect()
+    leader.list_offsets(topic, partitions, which)?.into_iter().map(accepted).try_gather()
 }
 
 #[cfg(test)]

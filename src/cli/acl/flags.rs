@@ -1,6 +1,7 @@
 //! The flags of `coreline acl` and `kafka-acls`, and the ACLs that they stand for, with Kafka's rules and messages.
 
 use coreline_client::acls::{Bindings, Entry, Pattern, Resource};
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use coreline_security::acl_binding::{CLUSTER_NAME, Operation, Permission, ResourceKind, WILDCARD};
 use std::collections::BTreeSet;
@@ -121,7 +122,7 @@ pub(crate) fn resources(args: &ResourceFlags, is_idempotent: bool) -> BTreeSet<R
         let resource = |name: &String| Resource { kind: kind.code(), name: name.trim().to_owned(), pattern };
         names.iter().map(resource).collect::<Vec<_>>()
     };
-    let mut found: BTreeSet<Resource> = named.into_iter().flat_map(of).collect();
+    let mut found: BTreeSet<Resource> = named.into_iter().flat_map(of).gather();
     if args.resource_pattern_type == Pattern::Literal && (args.cluster || is_idempotent) {
         found.insert(cluster());
     }
@@ -224,7 +225,7 @@ pub(crate) fn parse_principals(texts: &[String]) -> Result<BTreeSet<String>, Err
         text if text.contains(':') => Ok(text.to_owned()),
         text => Err(failure!("expected a string in format principalType:principalName but got {text}")),
     };
-    texts.iter().map(parse).collect()
+    texts.iter().map(parse).try_gather()
 }
 
 fn check_operations(found: &Bindings) -> Result<(), Error> {

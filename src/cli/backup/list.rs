@@ -6,6 +6,7 @@ use crate::tier::{StoreSettings, block_on};
 use coreline_backup::{Archive, Backup, Name};
 use coreline_client::in_words::bytes;
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -66,7 +67,7 @@ impl Listing {
         let is_replaced = |name: &Name| name.is_marked_as_index() && current.iter().any(|newer| *name < newer.index);
         // Backups that are thinned out stay in the store for the restores that have begun, but they are too many to list.
         let recent = names.iter().rev().copied().filter(is_replaced).take(RECENT);
-        let indexes: BTreeSet<Name> = recent.chain(current.iter().map(|each| each.index)).collect();
+        let indexes: BTreeSet<Name> = recent.chain(current.iter().map(|each| each.index)).gather();
         let interval_ms = head.interval_ms.unsigned_abs();
         let (mut listing, mut earlier) =
             (Self { interval_ms, listings: Archive::listings_of_a_backup(&names), ..Self::default() }, None::<Backup>);

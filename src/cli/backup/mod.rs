@@ -11,6 +11,7 @@ use crate::restore::Patient;
 use crate::tier::{StoreSettings, block_on};
 use coreline_backup::{Archive, Head, Latest};
 use coreline_formats::Error;
+use coreline_formats::cold::Order;
 use coreline_formats::ids::PartitionId;
 use coreline_tiering::{Bucket, Manifest, Origin, TierError};
 use std::process::ExitCode;
@@ -59,7 +60,7 @@ async fn open_patiently(settings: &StoreSettings) -> Result<(Bucket, Archive), E
 fn backups_in(head: &Head) -> Vec<Latest> {
     let points = head.additions.kept.backups().into_iter();
     let mut all: Vec<Latest> = points.chain(head.latest).chain(head.additions.partial).collect();
-    all.sort_by_key(|backup| backup.index);
+    all.order_by_key(|backup| backup.index);
     all.dedup_by_key(|backup| backup.index);
     all
 }

@@ -7,6 +7,7 @@ use crate::tier::StoreSettings;
 use coreline_backup::{Archive, Chain, Chunk, Head, Latest, Name, incarnation_index};
 use coreline_client::in_words::{bytes, counted};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::PartitionId;
 use coreline_tiering::{Bucket, Manifest, Origin, TierError, verify};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -149,7 +150,7 @@ pub(super) async fn run(args: &VerifyArgs) -> Result<(String, Vec<String>), Erro
     if results.is_empty() {
         return Err("the backup has expired while it was checked. Repeat the command".into());
     }
-    let problems = Vec::from_iter(results.iter().flat_map(|(_, problems)| problems.clone()).collect::<BTreeSet<_>>());
+    let problems = Vec::from_iter(results.iter().flat_map(|(_, problems)| problems.clone()).gather::<BTreeSet<_>>());
     let (objects, size) = verifier.intact.get();
     if args.json {
         let backups = Vec::from_iter(results.iter().map(|(Latest { index, time_ms }, problems)| {

@@ -5,6 +5,7 @@ use crate::terminal::{Progress, note};
 use coreline_client::Outage;
 use coreline_client::balance::{Balancer, progress_in_words};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::protocol::balance::{DescribeBalanceResponse, Scope};
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
@@ -32,7 +33,7 @@ pub(crate) fn follow(
                 outage.end();
                 let paused = state.paused.iter().filter(|_| state.is_running);
                 let waits = paused.map(|why| format!("paused, because {why}")).chain(state.obstacles.iter().cloned());
-                let waits: BTreeSet<String> = waits.collect();
+                let waits: BTreeSet<String> = waits.gather();
                 waits.difference(&explained).for_each(|why| note(format_args!("{why:<78}")));
                 explained = waits;
                 if let Some(text) = progress_in_words(&state) {

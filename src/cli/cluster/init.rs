@@ -25,6 +25,7 @@ use coreline_client::users::{fill_randomly, random_salt};
 use coreline_cluster::controller::meta_properties::new_id;
 use coreline_config::METRICS_TOKEN;
 use coreline_config::founding::MARKER;
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use coreline_security::Secret;
 use coreline_security::certificate_authority::Authority;
@@ -128,7 +129,7 @@ fn random_text() -> Result<String, Error> {
 
 fn settings_of(args: &InitArgs) -> Result<BTreeMap<String, String>, Error> {
     let read = |text: &SecretText| crate::units::setting(&text.0).map(|(key, value)| (key.to_owned(), value));
-    args.settings.iter().map(read).collect()
+    args.settings.iter().map(read).try_gather()
 }
 
 fn new_plan(args: &InitArgs, password: &str) -> Result<Plan, Error> {
@@ -153,7 +154,7 @@ fn new_plan(args: &InitArgs, password: &str) -> Result<Plan, Error> {
         nodes: Vec::new(),
         backup: args.backup.clone(),
         data_dir: args.data_dir.clone(),
-        settings: [(METRICS_TOKEN.to_owned(), random_text()?)].into_iter().chain(settings_of(args)?).collect(),
+        settings: [(METRICS_TOKEN.to_owned(), random_text()?)].into_iter().chain(settings_of(args)?).gather(),
         encryption_key: random_text()?,
         users: format!("{};{}", credential(ScramHash::Sha256)?, credential(ScramHash::Sha512)?),
     })

@@ -8,6 +8,7 @@
 //! | `a:19092,a:19093`, the first | 19092 | 19094 | 19095 | 19096 |
 
 use coreline_config::Endpoint;
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -177,7 +178,7 @@ impl Plan {
         let Address { host, port } = address;
         let neighbours = self.nodes.iter().filter(|node| share_ports(&node.host, host));
         let later = later.iter().filter(|other| share_ports(&other.host, host)).map(Address::clients_port);
-        let taken: BTreeSet<u16> = neighbours.flat_map(|node| node.ports.all()).chain(later).collect();
+        let taken: BTreeSet<u16> = neighbours.flat_map(|node| node.ports.all()).chain(later).gather();
         let clients = address.clients_port();
         if taken.contains(&clients) {
             return Err(failure!("--nodes: another node on {host} uses the port {clients}; choose another HOST:PORT"));

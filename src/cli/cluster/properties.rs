@@ -7,6 +7,7 @@ use coreline_config::{
     BrokerConfig, Endpoint, Unused, VariableSource, backup, deletion, is_password, is_value_used, keys,
     parse_properties, racks, replace_variables, tiering, topic_key, unused_settings,
 };
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use coreline_security::keyring;
 use std::collections::{BTreeMap, BTreeSet};
@@ -110,7 +111,7 @@ fn of_cluster(plan: &Plan) -> Settings {
         (deletion::TRASH_MS, "86400000"),
     ]);
     // With 2 racks, it would stop writes when either is lost. The voters tell, because they never change.
-    if plan.voters().filter_map(|voter| voter.rack.as_ref()).collect::<BTreeSet<_>>().len() == COPIES {
+    if plan.voters().filter_map(|voter| voter.rack.as_ref()).gather::<BTreeSet<&String>>().len() == COPIES {
         all.extend(settings([(racks::MIN_RACKS, "2")]));
     }
     if let Some(url) = &plan.backup {
@@ -216,8 +217,7 @@ impl NodeFiles {
     fn check(&self) -> Result<(), Error> {
         let found = parse_properties(&self.server).map_err(|error| error.to_string())?;
         let file = Path::new("/").join(SERVER);
-        let mut values: BTreeMap<_, _> =
-            found.into_iter().map(|one| (one.key, with_folder(one.value, &file))).collect();
+        let mut values: BTreeMap<_, _> = found.into_iter().map(|one| (one.key, with_folder(one.value, &file))).gather();
         let config =
             replace_variables(&mut values, self, is_value_used).and_then(|()| BrokerConfig::from_settings(values));
         let config = config.map_err(|errors| joined(errors, "; "))?;

@@ -3,6 +3,7 @@
 use coreline_client::broker_disks::{Disks, Move, Replica};
 use coreline_client::in_words::{bytes, counted};
 use coreline_cluster::disks::choice::{Candidate, choose};
+use coreline_formats::cold::Order;
 use coreline_formats::protocol::topic_name::id_of_hidden;
 use coreline_formats::{Error, failure};
 use std::cmp::Reverse;
@@ -62,7 +63,7 @@ pub(super) fn plan(disks: &Disks, drained: usize) -> Result<Vec<Move<'_>>, Error
             _ => {}
         }
     }
-    leaving.sort_by_key(|replica| Reverse(replica.bytes));
+    leaving.order_by_key(|replica| Reverse(replica.bytes));
     for replica in &leaving {
         let fitting: Vec<Candidate> =
             candidates.iter().copied().filter(|disk| disk.free_bytes >= replica.bytes).collect();

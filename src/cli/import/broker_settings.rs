@@ -15,6 +15,7 @@ use coreline_cluster::controller::format::NewFile;
 use coreline_cluster::controller::{ConfigResource, MetadataRecord};
 use coreline_config::shared_defaults::{self, BrokerDefaults};
 use coreline_config::{AUTHORIZER_KEY, AlterOperation, Scope, alter, backup, racks, read_properties};
+use coreline_formats::cold::Gather;
 use coreline_formats::log::index::{TIME_ENTRY_LEN, TimeEntry, valid_time_index};
 use coreline_formats::log::segment::{FileKind, parse_file_name};
 use coreline_formats::{Error, failure};
@@ -73,7 +74,7 @@ impl BrokerSettings {
     fn of_file(path: &Path, dynamic: &Settings) -> Result<Self, Error> {
         let failed = |why: Error| why.about(format!("--config {}", path.display()));
         let lines = read_properties(&read_small_file(path)?).map_err(|error| failed(failure!("{error}")))?;
-        let file: Settings = lines.into_iter().map(|line| (line.key, line.value)).collect();
+        let file: Settings = lines.into_iter().map(|line| (line.key, line.value)).gather();
         let mut found = Self::default();
         for (key, value) in BrokerDefaults::of_file(&file).map_err(failed)?.chosen() {
             let set = [(key.clone(), AlterOperation::Set, Some(value.clone()))];

@@ -6,6 +6,7 @@
 use super::kafka_directory::{Gap, KafkaDirectory, PartitionFiles};
 use super::kafka_metadata::{KafkaMetadata, KafkaPartition, OF_TOPIC};
 use crate::table::joined;
+use coreline_formats::cold::Order;
 use coreline_formats::ids::{LeaderEpoch, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -132,7 +133,7 @@ fn expected_by_metadata(metadata: &KafkaMetadata) -> Vec<Expected<'_>> {
         Expected { name: &topic.name, id: *id, partitions }
     });
     let mut topics: Vec<Expected<'_>> = topics.collect();
-    topics.sort_by_key(|topic| topic.name);
+    topics.order_by_key(|topic| topic.name);
     topics
 }
 

@@ -4,6 +4,7 @@ use crate::log::batch_reader::{BatchReader, Next};
 use crate::log::data_dir::{META_PROPERTIES, METADATA, bases_of, names, read_if_there};
 use coreline_cluster::controller::raft_log::has_log;
 use coreline_config::read_properties;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{LeaderEpoch, TopicId};
 use coreline_formats::log::index::OffsetEntry;
 use coreline_formats::log::leader_epochs::LeaderEpochs;
@@ -201,8 +202,8 @@ fn owner(directory: &Path) -> io::Result<(Option<i32>, Option<String>)> {
 fn checkpoint(path: &Path) -> io::Result<BTreeMap<(String, i32), i64>> {
     let entry = |line: &str| {
         let mut words = line.split_ascii_whitespace();
-        let partition = (words.next()?.to_owned(), words.next()?.parse().ok()?);
-        Some((partition, words.next()?.parse().ok()?))
+        let partition = (words.next()?.to_owned(), words.next()?.parse::<i32>().ok()?);
+        Some((partition, words.next()?.parse::<i64>().ok()?))
     };
-    Ok(read_text(path)?.lines().skip(2).filter_map(entry).collect())
+    Ok(read_text(path)?.lines().skip(2).filter_map(entry).gather())
 }

@@ -8,6 +8,7 @@
 use super::kafka_metadata::KafkaMetadata;
 use crate::log::batch_reader::{BatchReader, Next};
 use crate::log::data_dir::names;
+use coreline_formats::cold::Order;
 use coreline_formats::log::batch;
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
 use coreline_formats::log::segment::{FileKind, parse_file_name};
@@ -26,7 +27,7 @@ pub(super) fn read(directory: &Path) -> Result<Option<(i64, KafkaMetadata)>, Err
     let is_log = |name: &&String| matches!(parse_file_name(name), Some((_, FileKind::Log)));
     let mut logs: Vec<&String> = files.iter().filter(is_log).collect();
     // The names have leading zeros.
-    logs.sort_unstable();
+    logs.order();
     let mut metadata = KafkaMetadata::default();
     let mut next = 0;
     if let Some(((end, _), name)) = snapshot {

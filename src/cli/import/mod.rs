@@ -45,6 +45,7 @@ use coreline_cluster::controller::MetadataRecord;
 use coreline_cluster::controller::meta_properties::{MetaProperties, new_id};
 use coreline_cluster::controller::security::SecurityChange;
 use coreline_config::BrokerConfig;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_formats::{Error, failure};
 use coreline_security::Secret;
@@ -168,7 +169,7 @@ pub(crate) fn run(args: &ImportArgs) -> Result<String, Error> {
         voter_id: None,
         is_one_of_several: args.to.len() > 1,
     };
-    let kept: BTreeSet<&Path> = jobs.iter().map(|job| job.to.as_path()).collect();
+    let kept: BTreeSet<&Path> = jobs.iter().map(|job| job.to.as_path()).gather();
     for (other, path) in others.iter().zip(&args.to[1..]) {
         let finished = other.keep_only(&kept).and_then(|()| other.finish_other(node_id, &new.cluster_id));
         finished.map_err(|e| failure!("{}: {e}", path.display()))?;

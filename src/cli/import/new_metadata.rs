@@ -6,6 +6,7 @@ use coreline_client::in_words::{counted, not_found};
 use coreline_cluster::controller::features::FeatureLevels;
 use coreline_cluster::controller::{ClusterImage, ConfigResource, MetadataRecord, PartitionImage};
 use coreline_config::{AlterOperation, Scope, alter, broker_key, tiering};
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{BrokerId, PartitionIndex};
 use coreline_formats::protocol::topic_name::{OFFSETS_TOPIC, STATE_TOPIC};
 use coreline_formats::{Error, failure};
@@ -56,7 +57,7 @@ fn check(scope: Scope, key: &str, value: &str) -> Result<(), Error> {
         // A node accepts keys without effect, but the report of an import must name them.
         broker_key(key).map_err(|error| error.to_string())?;
     }
-    if scope == Scope::Topic && tiering::is_enabled(&BTreeMap::from([(key.to_owned(), value.to_owned())])) {
+    if scope == Scope::Topic && tiering::is_enabled(&std::iter::once((key.to_owned(), value.to_owned())).gather()) {
         return Err("enable tiered storage after the import, once the node has an object store".into());
     }
     let operation = (key.to_owned(), AlterOperation::Set, Some(value.to_owned()));

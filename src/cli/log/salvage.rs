@@ -24,6 +24,7 @@ use coreline_cluster::controller::DecodeError;
 use coreline_cluster::controller::meta_properties::MetaProperties;
 use coreline_cluster::controller::raft_log::{decode_snapshot, group_after, log_name, replay};
 use coreline_cluster::controller::salvage::{Salvage as Metadata, followers};
+use coreline_formats::cold::Order;
 use coreline_formats::ids::{BrokerId, Offset, PartitionId};
 use coreline_formats::log::batch;
 use coreline_formats::log::index::{OFFSET_ENTRY_LEN, OffsetEntry};
@@ -139,7 +140,7 @@ fn journal_files(dir: &Path) -> io::Result<Vec<(PathBuf, u32)>> {
             files.push((path, number));
         }
     }
-    files.sort();
+    files.order();
     Ok(files)
 }
 

@@ -6,6 +6,7 @@ use crate::terminal::{self, Progress};
 use coreline_client::in_words::{counted, not_hosted, printable};
 use coreline_client::leaders::Leaders;
 use coreline_client::{check_with_reason, refused_with_reason};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::scrub::{ScrubRequest, ScrubResponse, VERSION};
 use coreline_formats::{Error, failure};
@@ -35,7 +36,7 @@ pub(super) fn run(args: &ScrubArgs) -> Result<bool, Error> {
     let mut cluster = Leaders::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?;
     let mut request = ScrubRequest::new(args.topic.as_deref().unwrap_or_default(), -1, !args.dry_run.is_on);
     let brokers = brokers(&mut cluster, args)?;
-    let mut all: BTreeMap<i32, Outcome> = brokers.into_iter().map(|id| (id, ask(&mut cluster, id, &request))).collect();
+    let mut all: BTreeMap<i32, Outcome> = brokers.into_iter().map(|id| (id, ask(&mut cluster, id, &request))).gather();
     request.begin = false;
     let mut progress = Progress::start();
     while let left @ 1.. = all.values().flatten().map(|state| state.pending).sum::<i64>()
@@ -70,10 +71,10 @@ fn brokers(cluster: &mut Leaders, args: &ScrubArgs) -> Result<BTreeSet<i32>, Err
             code => return Err(refused_with_reason(code.code(), None)),
         }
     }
-    let mut ids: BTreeSet<i32> = metadata.topics.values().flat_map(|topic| topic.replicas.concat()).collect();
+    let mut ids: BTreeSet<i32> = metadata.topics.values().flat_map(|topic| topic.replicas.concat()).gather();
     // The user may not see all topics.
     ids.extend(metadata.nodes.iter().map(|node| node.id).filter(|_| args.topic.is_none()));
-    Ok(args.broker.map_or(ids, |id| BTreeSet::from([id])))
+    Ok(args.broker.map_or(ids, |id| std::iter::once(id).gather()))
 }
 
 fn ask(cluster: &mut Leaders, broker: i32, request: &ScrubRequest) -> Outcome {

@@ -10,6 +10,7 @@ use crate::terminal;
 use coreline_client::in_words::{counted, not_found};
 use coreline_cluster::controller::departed_replicas::{Kept, judge};
 use coreline_cluster::controller::{ClusterImage, PartitionImage};
+use coreline_formats::cold::{Gather, Order};
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_formats::log::partition_metadata;
@@ -207,12 +208,11 @@ fn stray_directories(directory: &Path, known: &Known) -> io::Result<Vec<Stray>> 
     // The broker frees all directories of a partition, or none.
     let is_named =
         |stray: &&Stray| matches!(stray.moved_away, Some(Fate::Kept(Kept::Rollback | Kept::UncleanElection)));
-    let kept: BTreeMap<_, _> =
-        found.iter().filter(is_named).map(|stray| (stray.of.clone(), stray.moved_away)).collect();
+    let kept: BTreeMap<_, _> = found.iter().filter(is_named).map(|stray| (stray.of.clone(), stray.moved_away)).gather();
     for stray in found.iter_mut().filter(|stray| stray.moved_away.is_some_and(|fate| !fate.is_kept_for_good())) {
         stray.moved_away = kept.get(&stray.of).copied().unwrap_or(stray.moved_away);
     }
-    found.sort_by(|a, b| a.name.cmp(&b.name));
+    found.order_by(|a, b| a.name.cmp(&b.name));
     Ok(found)
 }
 
@@ -232,7 +232,7 @@ fn logs(directory: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
             logs.push((entry.path(), entry.metadata()?.len()));
         }
     }
-    logs.sort();
+    logs.order();
     Ok(logs)
 }
 

@@ -17,6 +17,7 @@ use coreline_cluster::controller::quorum_recovery::Remains;
 use coreline_cluster::controller::raft_log::{decode_snapshot, encode_group, encode_snapshot, has_log, log_name};
 use coreline_cluster::controller::salvage::followers;
 use coreline_cluster::controller::voters::{first_voter_id, parse_directory_id, voter_id};
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::{Error, failure};
 use serde_json::json;
@@ -105,7 +106,7 @@ fn read(metadata: &Path) -> Result<Remains, Error> {
 fn plan(data_dir: &Path, found: &MetaProperties, remains: &Remains) -> String {
     let Remains { image, last, damage, .. } = remains;
     let node = found.node_id;
-    let others: BTreeSet<i32> = image.voters.values().map(|voter| voter.node.0).filter(|id| *id != node).collect();
+    let others: BTreeSet<i32> = image.voters.values().map(|voter| voter.node.0).filter(|id| *id != node).gather();
 
     let has_others = !others.is_empty() || image.voters.is_empty();
     let others =

@@ -4,6 +4,7 @@ use crate::table::joined;
 use coreline_client::in_words::{counted, not_found};
 use coreline_client::status::Status;
 use coreline_connection::ConnectOptions;
+use coreline_formats::cold::Order;
 use coreline_formats::protocol::describe_racks::{self, DescribeRacksResponse, PartitionSet, RackRow};
 use coreline_formats::{Error, failure};
 use serde_json::{Value, json};
@@ -110,7 +111,7 @@ impl RackReport {
         if found.racks.len() > 1 || self.chosen.is_some() {
             let mut racks: Vec<&RackRow> = self.shown().collect();
             if racks.len() > NAMED_MAX {
-                racks.sort_by_key(|rack| {
+                racks.order_by_key(|rack| {
                     (
                         rack.lose_records.count == 0,
                         self.quorum_without(rack) != Quorum::IsLost,

@@ -6,6 +6,7 @@
 use coreline_backup::{Archive, Backup, Chain, Head, Latest, Name};
 use coreline_client::in_words::parse_time;
 use coreline_client::now_ms;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::TopicId;
 use coreline_formats::{Error, failure};
 use futures_util::TryStreamExt;
@@ -137,7 +138,7 @@ impl Choice {
         let is_asked_for =
             selection.at.is_some() || if is_latest { additions.is_point_in_time } else { selection.backup.is_some() };
         let is_point_in_time = is_asked_for && additions.kept.holds(latest.index, backup);
-        let mut deleted: BTreeSet<TopicId> = additions.kept.purged_of(latest.index).collect();
+        let mut deleted: BTreeSet<TopicId> = additions.kept.purged_of(latest.index).gather();
         if is_point_in_time {
             let effect = "topics and records that were deleted after this backup come back. Retention then deletes those again \
                           that are too old";

@@ -4,6 +4,7 @@ use super::Restore;
 use coreline_backup::defaults::{self, Defaults};
 use coreline_cluster::controller::format::NewFile;
 use coreline_config::{AUTHORIZER_KEY, BrokerConfig, broker_key, shared_defaults};
+use coreline_formats::cold::Gather;
 use std::collections::BTreeMap;
 
 const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
@@ -12,12 +13,12 @@ const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
 pub(super) fn lacking(restore: &Restore, config: &BrokerConfig) -> Defaults {
     let details = restore.backup.details.iter();
     let all = details.flat_map(|details| defaults::lacking(&details.defaults, config, &restore.new));
-    all.filter(|(name, _)| broker_key(name).is_ok_and(|key| !key.dynamic)).collect()
+    all.filter(|(name, _)| broker_key(name).is_ok_and(|key| !key.dynamic)).gather()
 }
 
 /// Lets the node keep committed offsets as long as the old cluster did, until its own file says otherwise.
 pub(super) fn inherit(restore: &Restore, config: &BrokerConfig) {
-    config.inherit(lacking(restore, config).remove_entry(OFFSETS_RETENTION).into_iter().collect());
+    config.inherit(lacking(restore, config).remove_entry(OFFSETS_RETENTION).into_iter().gather());
 }
 
 /// Returns the file with what the node has [inherited](inherit), if it has.

@@ -34,6 +34,7 @@ use coreline_client::now_ms;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::object_store::production_of;
 use coreline_config::{BrokerConfig, NamedController};
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::{Error, failure};
 use coreline_io::objects::Version;
@@ -127,16 +128,14 @@ impl RestoreArgs {
                 .into());
         }
         let named = if self.controllers.is_empty() { &quorum.voters } else { &self.controllers };
-        let controllers: BTreeMap<_, _> = named
-            .iter()
-            .map(|named| (BrokerId(named.node), (named.address.host.clone(), named.address.port)))
-            .collect();
+        let controllers: BTreeMap<_, _> =
+            named.iter().map(|named| (BrokerId(named.node), (named.address.host.clone(), named.address.port))).gather();
         if controllers.is_empty() {
             return Err("controller.quorum.voters is not set: list the controllers with --controllers".into());
         }
-        let mut brokers: BTreeMap<_, _> = self.brokers.iter().cloned().collect();
+        let mut brokers: BTreeMap<_, _> = self.brokers.iter().cloned().gather();
         if brokers.is_empty() {
-            brokers = controllers.keys().map(|id| (*id, None)).collect();
+            brokers = controllers.keys().map(|id| (*id, None)).gather();
         }
         if brokers.contains_key(&me) != quorum.is_broker {
             let (is, verb) = if quorum.is_broker { ("is", "must") } else { ("is not", "must not") };

@@ -13,6 +13,7 @@ use coreline_cluster::controller::{RackSettings, TopicImage};
 use coreline_cluster::settings::topic_config;
 use coreline_config::BrokerConfig;
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::schema_ids;
 use coreline_formats::protocol::topic_name::STATE_TOPIC;
@@ -160,7 +161,7 @@ impl Survey {
     fn add_credentials(&mut self, Restore { new, .. }: &Restore, config: &BrokerConfig) {
         let unreadable = || credentials(new).filter(|one| !one.is_readable(config.credential_keys.ids()));
         self.to_set_again = unreadable().map(|one| one.to_string()).collect();
-        let mut keys: BTreeSet<_> = unreadable().filter_map(Credential::key).collect();
+        let mut keys: BTreeSet<_> = unreadable().filter_map(Credential::key).gather();
         if keys.remove(&coreline_security::keyring::KeyId::LEFT_OUT) {
             self.warnings.push(
                 "the backup has left out credentials of mirrors that were not encrypted. Those mirrors copy nothing until you run \

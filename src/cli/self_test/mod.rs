@@ -10,6 +10,7 @@ use coreline_client::check_with_reason;
 use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_client::in_words::{bytes, counted};
 use coreline_client::traffic::{Order, Traffic, View};
+use coreline_formats::cold::{Gather, Order as _};
 use coreline_formats::protocol::self_test::{GRACE_MS, Measurement, SelfTestRequest, SelfTestResponse, Step};
 use coreline_formats::{Error, failure};
 use report::{Report, Subject, Tested};
@@ -136,13 +137,13 @@ fn rounds(directories: &BTreeMap<i32, Vec<String>>, only: Option<Part>) -> Vec<R
             let disk = |(id, all): (&i32, &Vec<String>)| {
                 Some((*id, Subject::Disk { index: index as i32, directory: all.get(index)?.clone() }))
             };
-            rounds.push(directories.iter().filter_map(disk).collect());
+            rounds.push(directories.iter().filter_map(disk).gather());
         }
     }
     if only != Some(Part::Disks) {
         for places in 1..ids.len() {
             let link = |(at, id): (usize, &i32)| (*id, Subject::Link { to: ids[(at + places) % ids.len()] });
-            rounds.push(ids.iter().enumerate().map(link).collect());
+            rounds.push(ids.iter().enumerate().map(link).gather());
         }
     }
     rounds
@@ -174,7 +175,7 @@ fn measure(nodes: &mut [NodeClient], rounds: Vec<Round>, duration_ms: u64) -> Ve
             }
         }
     }
-    tested.sort_by(|a, b| (a.broker, &a.subject).cmp(&(b.broker, &b.subject)));
+    tested.order_by(|a, b| (a.broker, &a.subject).cmp(&(b.broker, &b.subject)));
     tested
 }
 

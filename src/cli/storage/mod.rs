@@ -15,6 +15,7 @@ mod format;
 
 pub(crate) use add_disk::is_empty;
 
+use crate::json_records::object_of;
 use crate::log::data_dir::{properties, random_bytes};
 use crate::start::{StartArgs, read_config};
 use crate::terminal::print_or_exit;
@@ -118,14 +119,14 @@ fn read(config: &Path) -> Result<BrokerConfig, Error> {
 /// Returns the levels of all features for a release, in JSON.
 fn mapping_json(release: Option<&str>) -> Result<String, Error> {
     let metadata = find(&or_newest(release))?.level;
-    Ok(format!("{}\n", Value::from_iter(levels(metadata).chain([(METADATA_VERSION, metadata)]))))
+    Ok(format!("{}\n", object_of(levels(metadata).chain([(METADATA_VERSION, metadata)]))))
 }
 
 /// Returns which other levels each of these feature levels needs, in JSON.
 fn dependencies_json(features: &[String]) -> Result<String, Error> {
     let describe = |feature: &String| {
         let (name, level) = parse_level(feature)?;
-        let requires = Value::from_iter(needed_metadata_version(&name, level)?.map(|needs| (METADATA_VERSION, needs)));
+        let requires = object_of(needed_metadata_version(&name, level)?.map(|needs| (METADATA_VERSION, needs)));
         Ok(json!({ "feature": name, "level": level, "requires": requires }))
     };
     Ok(format!("{}\n", features.iter().map(describe).collect::<Result<Value, Error>>()?))

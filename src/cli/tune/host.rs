@@ -2,6 +2,7 @@
 //! and only this module opens them.
 
 use super::kernel_text::selected;
+use coreline_formats::cold::Order;
 use coreline_formats::{Error, failure};
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -49,7 +50,7 @@ impl Host {
     pub(super) fn list(&self, directory: &str) -> Vec<String> {
         let entries = fs::read_dir(self.real(directory)).into_iter().flatten().flatten();
         let mut names: Vec<String> = entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
-        names.sort_by(|a, b| (a.len(), a).cmp(&(b.len(), b)));
+        names.order_by(|a, b| (a.len(), a).cmp(&(b.len(), b)));
         names
     }
 

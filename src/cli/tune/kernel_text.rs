@@ -1,5 +1,6 @@
 //! Formats of files in `/sys` and `/proc`.
 
+use coreline_formats::cold::Gather;
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -17,7 +18,7 @@ pub(super) fn parse_cpus(text: &str) -> Cpus {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
         Some(first.trim().parse().ok()?..=last.trim().parse::<usize>().ok().filter(|last| *last < CPU_MAX)?)
     };
-    text.split(',').filter_map(range).flatten().collect()
+    text.split(',').filter_map(range).flatten().gather()
 }
 
 /// Formats CPUs as the kernel does.
@@ -37,7 +38,7 @@ pub(super) fn parse_mask(text: &str) -> Cpus {
         let bits = u32::from_str_radix(digits.trim(), 16).unwrap_or(0);
         (0..MASK_GROUP).filter(move |bit| (bits >> bit) & 1 == 1).map(move |bit| group * MASK_GROUP + bit)
     };
-    text.rsplit(',').take(CPU_MAX / MASK_GROUP).enumerate().flat_map(cpus_of).collect()
+    text.rsplit(',').take(CPU_MAX / MASK_GROUP).enumerate().flat_map(cpus_of).gather()
 }
 
 /// Formats CPUs as a bitmap that the kernel reads.

@@ -5,6 +5,7 @@ use super::kernel_text::{Cpus, Mount, mount_of, parse_cpus, words_after};
 use crate::disk_locality::numa_nodes_of_disks;
 use coreline_broker::self_test::directories;
 use coreline_config::{BrokerConfig, CoreChoice};
+use coreline_formats::cold::{Gather, Order};
 use coreline_shards::CoreSelection;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -54,7 +55,7 @@ impl<'a> Machine<'a> {
         let below =
             |(_, mount): &(String, Mount)| disks_below(host, &format!("/sys/dev/block/{}", mount.device), STACK_MAX);
         let mut disks: Vec<Device> = mounts.iter().flat_map(below).collect();
-        disks.sort();
+        disks.order();
         disks.dedup();
         let shard_cpus = shard_cpus(host, config, &online_cpus, node.as_deref());
         Self { host, online_cpus, shard_cpus, mounts, disks, network_cards: network_cards(host), node }
@@ -76,7 +77,7 @@ impl<'a> Machine<'a> {
 
     /// Returns the CPUs that share no physical core with a shard.
     pub(super) fn cpus_of_free_cores(&self) -> Cpus {
-        let taken: Cpus = self.physical_cores(&self.shard_cpus).into_iter().flatten().collect();
+        let taken: Cpus = self.physical_cores(&self.shard_cpus).into_iter().flatten().gather();
         &self.online_cpus - &taken
     }
 
@@ -91,9 +92,11 @@ impl<'a> Machine<'a> {
     pub(super) fn physical_cores(&self, cpus: &Cpus) -> BTreeSet<Cpus> {
         let core = |cpu: &usize| {
             let siblings = self.host.read(&format!("{CPUS}/cpu{cpu}/topology/thread_siblings_list"));
-            &parse_cpus(&siblings.unwrap_or_default()) | &Cpus::from([*cpu])
+            let mut threads = parse_cpus(&siblings.unwrap_or_default());
+            threads.insert(*cpu);
+            threads
         };
-        cpus.iter().map(core).collect()
+        cpus.iter().map(core).gather()
     }
 
     /// Returns the NUMA node to which a device is attached, and its CPUs.
@@ -136,21 +139,21 @@ fn shard_cpus(host: &Host, config: &BrokerConfig, online: &Cpus, node: Option<&s
     let allowed = allowed_cpus(host, &process).map_or_else(|| online.clone(), |allowed| &allowed & online);
     let count = match &config.cores {
         CoreChoice::All => return allowed,
-        CoreChoice::List(cpus) => return cpus.iter().copied().collect(),
+        CoreChoice::List(cpus) => return cpus.iter().copied().gather(),
         CoreChoice::Count(count) => *count,
     };
     // A node chooses which CPUs these are. One that runs shows its choice in the affinity of its threads.
     let threads = host.list(&format!("{process}/task")).into_iter().map(|thread| format!("{process}/task/{thread}"));
     let is_shard =
         |thread: &String| host.read(&format!("{thread}/comm")).is_some_and(|name| name.starts_with("coreline-shard"));
-    let pinned: Cpus = threads.filter(is_shard).filter_map(|thread| allowed_cpus(host, &thread)).flatten().collect();
+    let pinned: Cpus = threads.filter(is_shard).filter_map(|thread| allowed_cpus(host, &thread)).flatten().gather();
     if pinned.len() == count {
         return pinned;
     }
     // Only on its own machine can this process choose as a node would.
     let chosen =
         host.is_own().then(|| CoreSelection::Count(count).resolve_near(&numa_nodes_of_disks(config)).ok()).flatten();
-    chosen.map_or_else(|| allowed.into_iter().take(count).collect(), Cpus::from_iter)
+    chosen.map_or_else(|| allowed.into_iter().take(count).gather(), |cpus| cpus.into_iter().gather())
 }
 
 /// Returns the whole devices that a partition, a RAID array or a logical volume is stored on.

@@ -4,6 +4,7 @@ use coreline_client::in_words::not_hosted;
 use coreline_client::leaders::Leaders;
 use coreline_client::{call_coreline, check_with_reason, grouped, refused_with_reason};
 use coreline_formats::Error;
+use coreline_formats::cold::{Gather, Order};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::compact_topic::{CompactTopicRequest, CompactedPartition, JournalErasure};
@@ -48,18 +49,18 @@ impl Compaction {
             metadata.topics.get(topic).filter(|found| found.error_code != ErrorCode::UnknownTopicOrPartition.code());
         let found = found.ok_or_else(|| not_hosted("topic", topic))?;
         check_with_reason(found.error_code, None)?;
-        let mut brokers: BTreeSet<i32> = metadata.nodes.iter().map(|node| node.id).collect();
+        let mut brokers: BTreeSet<i32> = metadata.nodes.iter().map(|node| node.id).gather();
         let indexes = if indexes.is_empty() { (0..).take(found.replicas.len()).collect() } else { indexes.to_vec() };
         let replicas_of = |&index: &i32| {
             let at = usize::try_from(index).unwrap_or(usize::MAX);
             // Any broker refuses a partition that does not exist.
             let mut on =
                 found.replicas.get(at).cloned().unwrap_or_else(|| vec![brokers.first().copied().unwrap_or(-1)]);
-            on.sort_by_key(|broker| found.leaders.get(at) != Some(broker));
+            on.order_by_key(|broker| found.leaders.get(at) != Some(broker));
             let state = CompactedPartition { index, ..CompactedPartition::default() };
             (index, on.into_iter().map(|broker| Replica { broker, state: state.clone(), end: 0 }).collect())
         };
-        let partitions: BTreeMap<i32, Vec<Replica>> = indexes.iter().map(replicas_of).collect();
+        let partitions: BTreeMap<i32, Vec<Replica>> = indexes.iter().map(replicas_of).gather();
         brokers.extend(partitions.values().flatten().map(|replica| replica.broker));
         let mut this = Self {
             cluster,
@@ -134,7 +135,7 @@ impl Compaction {
                 if begin {
                     self.note_journals(broker, response.journals);
                 }
-                Ok(response.partitions.into_iter().map(|state| (state.index, state)).collect::<BTreeMap<_, _>>())
+                Ok(response.partitions.into_iter().map(|state| (state.index, state)).gather::<BTreeMap<_, _>>())
             }
             Err(why) => {
                 self.cluster.close(broker);

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use coreline_cluster::controller::raft_log::{decode_snapshot, replay};
 use coreline_cluster::controller::raft_wire::entry_records;
 use coreline_cluster::controller::records::decode_records;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::Offset;
 use coreline_formats::log::batch::{self, Record, RecordBatchHeader};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
@@ -84,29 +85,29 @@ fn of_batch(
     Dump { options, problems, .. }: &mut Dump<'_>,
 ) -> Value {
     let valid = batch::check_crc(header, bytes);
-    let mut fields = Map::from_iter(
-        [
-            ("position", json!(position)),
-            ("size", json!(header.size_in_bytes())),
-            ("base_offset", json!(header.base_offset.0)),
-            ("last_offset", json!(header.last_offset().0)),
-            ("count", json!(header.record_count)),
-            ("leader_epoch", json!(header.partition_leader_epoch.0)),
-            ("producer_id", json!(header.producer_id.0)),
-            ("producer_epoch", json!(header.producer_epoch.0)),
-            ("base_sequence", json!(header.base_sequence)),
-            ("last_sequence", json!(header.last_sequence())),
-            ("transactional", json!(header.is_transactional())),
-            ("control", json!(header.is_control())),
-            ("delete_horizon_ms", json!(header.delete_horizon_ms())),
-            ("timestamp_type", json!(segment::timestamp_type(header))),
-            ("max_timestamp", json!(header.max_timestamp)),
-            ("compression", json!(header.compression().ok().map(segment::codec_name))),
-            ("crc", json!(header.crc)),
-            ("valid", json!(valid.is_ok())),
-        ]
-        .map(|(name, value)| (name.to_owned(), value)),
-    );
+    let mut fields: Map<String, Value> = [
+        ("position", json!(position)),
+        ("size", json!(header.size_in_bytes())),
+        ("base_offset", json!(header.base_offset.0)),
+        ("last_offset", json!(header.last_offset().0)),
+        ("count", json!(header.record_count)),
+        ("leader_epoch", json!(header.partition_leader_epoch.0)),
+        ("producer_id", json!(header.producer_id.0)),
+        ("producer_epoch", json!(header.producer_epoch.0)),
+        ("base_sequence", json!(header.base_sequence)),
+        ("last_sequence", json!(header.last_sequence())),
+        ("transactional", json!(header.is_transactional())),
+        ("control", json!(header.is_control())),
+        ("delete_horizon_ms", json!(header.delete_horizon_ms())),
+        ("timestamp_type", json!(segment::timestamp_type(header))),
+        ("max_timestamp", json!(header.max_timestamp)),
+        ("compression", json!(header.compression().ok().map(segment::codec_name))),
+        ("crc", json!(header.crc)),
+        ("valid", json!(valid.is_ok())),
+    ]
+    .into_iter()
+    .map(|(name, value)| (name.to_owned(), value))
+    .gather();
     if let Err(e) = valid {
         problems.push(format!("byte {position}: {e}"));
     }

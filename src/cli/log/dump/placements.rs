@@ -2,6 +2,7 @@
 
 use super::Dump;
 use coreline_cluster::disks::placement_file::{Placement, PlacementFile};
+use coreline_formats::cold::Order;
 use coreline_formats::ids::PartitionId;
 use serde_json::{Value, json};
 use std::io;
@@ -11,7 +12,7 @@ fn entries(file: &PlacementFile) -> Vec<(PartitionId, &str, u64)> {
         (id, file.disks[usize::from(disk)].path.as_str(), number)
     };
     let mut all: Vec<_> = file.entries.clone().into_entries().map(entry).collect();
-    all.sort_unstable();
+    all.order();
     all
 }
 

@@ -6,6 +6,7 @@ use crate::log::data_dir::{bases_of, names, properties_of_any, topics};
 use crate::log::dump::journal::frames;
 use crate::log::node_directories::NodeDirectories;
 use bytes::Bytes;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::log::journal::Entry;
 use coreline_formats::log::log_start;
@@ -82,7 +83,7 @@ fn lists(directory: &Path, core_of: impl Fn(PartitionId) -> Option<u16>) -> BTre
             }
         }
     }
-    lists.into_iter().map(|(id, (_, list))| (id, list)).collect()
+    lists.into_iter().map(|(id, (_, list))| (id, list)).gather()
 }
 
 fn interpret(

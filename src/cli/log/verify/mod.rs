@@ -13,6 +13,7 @@ use crate::parallel::in_parallel;
 use crate::terminal;
 use coreline_client::in_words::counted;
 use coreline_cluster::disks::FUTURE_DIRECTORY;
+use coreline_formats::cold::{Gather, Order};
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::log::compaction::Swap;
 use coreline_formats::log::segment::FileKind;
@@ -174,7 +175,7 @@ fn units(directory: &Path) -> std::io::Result<Vec<Unit>> {
         // Indexes are checked together with their segment. An index without a segment remains from a deletion, and is
         // never read.
         files.retain(|u| !matches!(u.kind, Kind::Partition(_, FileKind::OffsetIndex | FileKind::TimeIndex)));
-        files.sort_by(|a, b| a.path.cmp(&b.path));
+        files.order_by(|a, b| a.path.cmp(&b.path));
         if let Some(swap) = fs::read_to_string(dir.join(Swap::FILE)).ok().and_then(|text| Swap::decode(&text)) {
             apply_swap(&swap, &mut files);
         }
@@ -182,7 +183,7 @@ fn units(directory: &Path) -> std::io::Result<Vec<Unit>> {
             last.is_last_segment = true;
         }
         found.extend(files);
-        directories.sort_by(|a, b| b.cmp(a));
+        directories.order_by(|a, b| b.cmp(a));
     }
     Ok(found)
 }
@@ -206,7 +207,7 @@ fn may_be_torn(directory: &Path) -> impl Fn(&str) -> bool {
     let shards = fs::read_dir(directory.join("journal")).into_iter().flatten().flatten();
     let marks = shards.filter_map(|shard| fs::read_to_string(shard.path().join("clean")).ok());
     // Each mark names such partitions of its shard, one on each line.
-    let unloaded: BTreeSet<String> = marks.flat_map(|mark| Vec::from_iter(mark.lines().map(str::to_owned))).collect();
+    let unloaded: BTreeSet<String> = marks.flat_map(|mark| Vec::from_iter(mark.lines().map(str::to_owned))).gather();
     let directories = NodeDirectories::of(directory);
     let node = properties_of_any(&directories.metadata).ok().flatten().map(|properties| BrokerId(properties.node_id));
     let (image, directory) = (topics(&directories.metadata), directory.to_owned());

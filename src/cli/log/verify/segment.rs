@@ -4,6 +4,7 @@ use super::super::batch_reader::{BatchReader, Next};
 use super::super::data_dir::read_if_there;
 use super::Unit;
 use super::files::Checked;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::Offset;
 use coreline_formats::log::batch::{self, RecordBatchHeader};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
@@ -138,7 +139,7 @@ impl AbortedCheck {
         let path = segment.with_file_name(file_name(base, FileKind::TxnIndex));
         let Some(bytes) = read_if_there(&path)? else { return Ok(None) };
         let (entries, _) = txn_index::decode(&bytes, Offset(base));
-        let waiting = entries.into_iter().enumerate().map(|(n, e)| (e.last_offset.0, (n, e))).collect();
+        let waiting = entries.into_iter().enumerate().map(|(n, e)| (e.last_offset.0, (n, e))).gather();
         Ok(Some(Self { path, waiting }))
     }
 

@@ -33,6 +33,7 @@ use coreline_config::deletion::PROTECTION;
 use coreline_config::retention::KEYS;
 use coreline_config::tiering::{ENABLE, is_enabled};
 use coreline_config::{TOPIC_KEYS, topic_key};
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use coreline_tiering::{Bucket, Origin};
 use plan::TopicPlan;
@@ -78,7 +79,7 @@ async fn choose(
     }
     // The points are few. After the last one with the topic, only the backups up to the next point can have it.
     let (mut names, points) = (archive.names().await?, head.additions.kept.points.iter().map(|point| point.index));
-    if let Some((found, _)) = earlier_backup(archive, &points.clone().collect(), has_topic).await? {
+    if let Some((found, _)) = earlier_backup(archive, &points.clone().gather(), has_topic).await? {
         let next = points.filter(|point| *point > found.index).min();
         names.retain(|name| next.is_none_or(|next| *name < next));
     }
@@ -105,7 +106,7 @@ fn lost_defaults(backup: &Backup, own: &Settings, effective: &Settings) -> Setti
         let before = backup.details.as_ref()?.defaults.get(key.synonyms.first()?.0)?;
         (effective.get(key.key.name) != Some(before)).then(|| (key.key.name.to_owned(), before.clone()))
     });
-    lost.collect()
+    lost.gather()
 }
 
 /// Finds the topic in the chosen backup, and checks that it can be restored.
@@ -145,7 +146,7 @@ impl NewTopic {
         (mark, begun): (String, Option<String>),
     ) -> Result<Self, Error> {
         let change = |text: &String| crate::units::setting(text).map(|(name, value)| (name.to_owned(), value));
-        let mut changes = args.set.iter().map(change).collect::<Result<Settings, _>>()?;
+        let mut changes: Settings = args.set.iter().map(change).try_gather()?;
         changes.remove(RESTORING_FROM);
         let mut settings = own_settings(topic, &changes);
         let shape = (topic.partitions.len(), replicas_of(topic).min(target.brokers));

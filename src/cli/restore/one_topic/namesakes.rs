@@ -6,6 +6,7 @@ use crate::table::shell_word;
 use coreline_backup::{Archive, Name};
 use coreline_client::in_words::{counted, printable};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::TopicId;
 use futures_util::TryStreamExt;
 use std::collections::BTreeSet;
@@ -18,9 +19,10 @@ pub(super) async fn warnings(
     (newest, chosen): (Name, TopicId),
 ) -> Result<Vec<String>, Error> {
     let kept = archive.head().await?.ok_or(NO_BACKUP)?.0.additions.kept;
-    let indexes = BTreeSet::from_iter(kept.before_deletions().chain([newest]));
+    let indexes: BTreeSet<Name> = kept.before_deletions().chain([newest]).gather();
     let mut backups = pin!(archive.backups(indexes.into_iter().rev()));
-    let (mut seen, mut warnings) = (BTreeSet::from([chosen]), Vec::new());
+    let mut seen: BTreeSet<TopicId> = std::iter::once(chosen).gather();
+    let mut warnings = Vec::new();
     while let Some((index, backup)) = backups.try_next().await? {
         let Ok((image, backup)) = backup.and_then(|backup| Ok((backup.image()?, backup))) else { continue };
         let trashed = image.formerly_named(name).filter(|(topic, _)| topic.is_trashed());

@@ -12,6 +12,7 @@ use coreline_coordinators::groups::share::records::ShareKey;
 use coreline_coordinators::share_state::progress::Stored;
 use coreline_coordinators::share_state::snapshot::Snapshot;
 use coreline_formats::Error;
+use coreline_formats::cold::Order;
 use coreline_formats::ids::{ProducerId, TopicId};
 use coreline_formats::log::batch;
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
@@ -131,7 +132,7 @@ impl<'a> Replay<'a> {
 fn by_group(places: impl Iterator<Item = (Key, Place)>, logs: &[RangeInclusive<i64>]) -> Vec<Position> {
     let mut places: Vec<_> = places.collect();
     // While a topic goes into the trash, a group has offsets under both names.
-    places.sort_by_key(|(_, place)| place.committed_ms);
+    places.order_by_key(|(_, place)| place.committed_ms);
     let mut groups = BTreeMap::<_, BTreeMap<i32, Place>>::new();
     for (key, place) in places {
         let (group, is_share, partition) = match key {

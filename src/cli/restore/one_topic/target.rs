@@ -11,6 +11,7 @@ use coreline_client::{Admin, ClusterAccess, Outage, call_coreline, check_code, r
 use coreline_cluster::controller::object_store::production_of;
 use coreline_config::backup::RESTORING_FROM;
 use coreline_connection::{Client, Commit, retry};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode as Code;
 use coreline_formats::protocol::backup::{RestoreRecordsRequest, RestoreRecordsResponse};
 use coreline_formats::protocol::retriable_errors::Cause;
@@ -92,7 +93,7 @@ impl Target {
             .configs
             .iter()
             .filter_map(|one| Some((one.name.to_string(), one.value.as_ref()?.to_string())))
-            .collect())
+            .gather())
     }
 
     /// Returns what an earlier run has begun to restore into the topic; `None` if it does not exist.
@@ -131,7 +132,7 @@ impl Target {
             self.id = created.topic_id;
         }
         let all = created.configs.iter().flatten();
-        Ok(all.filter_map(|one| Some((one.name.to_string(), one.value.as_ref()?.to_string()))).collect())
+        Ok(all.filter_map(|one| Some((one.name.to_string(), one.value.as_ref()?.to_string()))).gather())
     }
 
     /// Opens connections for one thread.
@@ -164,7 +165,7 @@ impl Target {
         }
         if *is_share {
             let offsets = places.iter().map(|(index, place)| ((self.name.clone(), *index), place.offset));
-            return groups.alter_share_offsets(group, &offsets.collect());
+            return groups.alter_share_offsets(group, &offsets.gather());
         }
         for some in Vec::from_iter(places).chunks(COMMITS_MAX) {
             // Without the leader epoch, which is that of another log.

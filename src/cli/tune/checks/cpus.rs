@@ -5,6 +5,7 @@ use super::super::kernel_text::{Cpus, cpu_list, parse_cpus};
 use super::super::machine::{CPUS, Device, Machine};
 use super::Finding;
 use crate::table::joined;
+use coreline_formats::cold::Gather;
 use std::path::Path;
 
 /// Idle states with at least this exit latency are disabled, as by `cpupower idle-set -D 10`.
@@ -59,7 +60,7 @@ pub(super) fn isolation(machine: &Machine<'_>) -> Option<Finding> {
     let isolated = parse_cpus(&machine.host.read(&format!("{CPUS}/isolated"))?);
     // The kernel needs one CPU for everything else.
     let has_spare = machine.shard_cpus.len() < machine.online_cpus.len();
-    let wanted: Cpus = machine.shard_cpus.iter().copied().skip(usize::from(!has_spare)).collect();
+    let wanted: Cpus = machine.shard_cpus.iter().copied().skip(usize::from(!has_spare)).gather();
     let list = or_none(&wanted);
     let remedy = format!(
         "Boot with isolcpus=managed_irq,domain,{list} nohz_full={list} rcu_nocbs={list}, and set {}",

@@ -8,6 +8,7 @@ mod system;
 
 use super::changes::Change;
 use super::machine::Machine;
+use coreline_formats::cold::Gather;
 use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +65,7 @@ impl Finding {
     ) -> Option<Self> {
         let change = |path: String| Some(Change { from: machine.host.value(&path)?, path, to: wanted.to_owned() });
         let all: Vec<Change> = paths.into_iter().filter_map(change).collect();
-        let values: BTreeSet<&str> = all.iter().map(|change| change.from.as_str()).collect();
+        let values: BTreeSet<&str> = all.iter().map(|change| change.from.as_str()).gather();
         let present = Vec::from_iter(values).join(", ");
         (!all.is_empty()).then(|| Self::new(subject, present, wanted).with_changes(all))
     }

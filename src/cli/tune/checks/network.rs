@@ -15,6 +15,7 @@ use super::super::machine::{CPUS, Device, Machine};
 use super::Finding;
 use super::cpus::cores_setting;
 use crate::table::{joined, shell_word};
+use coreline_formats::cold::Gather;
 
 /// A machine with at least this many physical cores should leave one in this many to interrupts.
 const CORES_PER_INTERRUPT_CORE: usize = 16;
@@ -101,7 +102,7 @@ pub(super) fn rps(machine: &Machine<'_>) -> Vec<Finding> {
         let is_needed = masks.len() < queues_wanted(machine, card).min(usable.len());
         let wanted = if is_needed { usable } else { Cpus::new() };
         // The queues may divide the CPUs among them.
-        let present: Cpus = masks.iter().flatten().copied().collect();
+        let present: Cpus = masks.iter().flatten().copied().gather();
         let is_right = present == wanted && masks.iter().all(|mask| mask.is_empty() == wanted.is_empty());
         let remedy = in_queues(card, &format!("echo {} | tee rx-*/rps_cpus", cpu_mask(&wanted)));
         Some(Finding::new(&card.name, in_words(&present), in_words(&wanted)).optional_if(!is_right, remedy))
