@@ -4,7 +4,7 @@
 //! /console/audit?hours=24&user=alice&resource=orders&kind=change
 //! ```
 
-use super::page_elements::{Mood, badge, moment, notice, number, table};
+use super::page_elements::{Tone, badge, moment, notice, number, table};
 use super::{Page, Tab};
 use crate::answer::Refusal;
 use crate::app::{App, Work};
@@ -61,7 +61,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
             } }
             (results(found))
         } @else {
-            (notice(Mood::Doubtful, "The cluster has no audit log. Set coreline.audit.enable=true on all nodes."))
+            (notice(Tone::Doubtful, "The cluster has no audit log. Set coreline.audit.enable=true on all nodes."))
         }
     };
     Ok(Page { title: "Audit log".to_owned(), tab: Tab::Security, above: Some(Vec::new()), content, refresh: None })
@@ -70,7 +70,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
 fn results(found: &Found) -> Html {
     html! {
         @if let Some(at_ms) = found.stopped_at_ms {
-            (notice(Mood::Doubtful, html! { "The search timed out at " (moment(at_ms)) ", so newer events are missing. Choose a shorter period, or use coreline audit." }))
+            (notice(Tone::Doubtful, html! { "The search timed out at " (moment(at_ms)) ", so newer events are missing. Choose a shorter period, or use coreline audit." }))
         }
         p.muted {
             "Matching events: " (number(found.matches as i64)) "."
@@ -81,14 +81,14 @@ fn results(found: &Found) -> Html {
 }
 
 fn cells(event: &Event) -> [Html; 4] {
-    let mood = if event.is_failure { Mood::Bad } else { Mood::Doubtful };
+    let tone = if event.is_failure { Tone::Bad } else { Tone::Doubtful };
     [
         html! { (moment(event.time_ms)) @if event.count > 1 { div.muted { (event.count) " times" } } },
         html! { div { (event.user) } div.muted { (event.address) } },
         html! {
             div { (event.message) }
             div.muted { (event.operation) " on node " (event.node) }
-            @if event.outcome != "ok" { (badge(mood, &event.outcome)) }
+            @if event.outcome != "ok" { (badge(tone, &event.outcome)) }
         },
         html! { div { (event.resource) } div.muted { (event.details) } },
     ]

@@ -1,6 +1,6 @@
 //! The backups of the cluster: the last one, and the earlier ones that a restore can go back to.
 
-use super::page_elements::{Mood, facts, moment, notice, pager, rows_of_page, table};
+use super::page_elements::{Tone, facts, moment, notice, pager, rows_of_page, table};
 use super::{Page, Tab};
 use crate::answer::Refusal;
 use crate::app::{App, Work};
@@ -21,7 +21,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     let content = match app.on_thread(asked.user.asker(), ask).await? {
         Some(LastBackup(state)) => describe(&state, asked.query()),
         None => html! {
-            (notice(Mood::Doubtful, "Backups are disabled."))
+            (notice(Tone::Doubtful, "Backups are disabled."))
             p {
                 "With " code { "coreline.remote.storage.url" } " and " code { "coreline.backup.interval.ms" }
                 ", the cluster backs up its records, offsets and settings to an object store."
@@ -39,7 +39,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
 
 fn describe(state: &BackupState, query: &Params) -> Html {
     if !state.drives {
-        return notice(Mood::Bad, "The state of the backups is unknown: the broker that takes them does not respond.");
+        return notice(Tone::Bad, "The state of the backups is unknown: the broker that takes them does not respond.");
     }
     let age = |time_ms: i64| age_in_words(state.now_ms.saturating_sub(time_ms).max(0));
     let earlier = state.kept.iter().rev().filter(|kept| Some(**kept) != state.latest);
@@ -49,7 +49,7 @@ fn describe(state: &BackupState, query: &Params) -> Html {
         [moment(each.time_ms), html! { (age(each.time_ms)) }, html! { span.mono { (each.index.to_string()) } }]
     });
     html! {
-        @if let Some(why) = &state.failure { (notice(Mood::Bad, format!("The last attempt has failed: {why}"))) }
+        @if let Some(why) = &state.failure { (notice(Tone::Bad, format!("The last attempt has failed: {why}"))) }
         @if let (Some(latest), Some(oldest)) = (state.latest, all.last()) {
             (facts([
                 ("Last backup", html! { (age(latest.time_ms)) " ago" }),
@@ -62,7 +62,7 @@ fn describe(state: &BackupState, query: &Params) -> Html {
             (table(["Time", "Age", "Name"], rows))
             (pager(query, &shown, all.len()))
         } @else {
-            (notice(Mood::Doubtful, "No complete backup is known yet. After a restart, the broker first reads the object store."))
+            (notice(Tone::Doubtful, "No complete backup is known yet. After a restart, the broker first reads the object store."))
         }
     }
 }

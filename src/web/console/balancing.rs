@@ -2,7 +2,7 @@
 
 use super::actions::balancing::{BEGIN_MAINTENANCE, CANCEL, CANCEL_DECOMMISSION, DECOMMISSION, END_MAINTENANCE, START};
 use super::actions::{Offer, elections};
-use super::page_elements::{Mood, ROWS, address, badge, bytes, moment, notice, number, table};
+use super::page_elements::{ROWS, Tone, address, badge, bytes, moment, notice, number, table};
 use super::{Page, Tab};
 use crate::answer::Refusal;
 use crate::app::{App, Work};
@@ -61,21 +61,21 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
 
 fn summary(state: &DescribeBalanceResponse) -> Html {
     html! {
-        (notice(Mood::Plain, html! {
+        (notice(Tone::Plain, html! {
             @if state.is_running { "A balancing run is in progress. " }
             (progress_in_words(state).unwrap_or_else(|| "No replicas are moving".to_owned())) ". "
             @if state.displaced_leaders > 0 { "The preferred leader does not lead " (counted(state.displaced_leaders, "partition")) ". " }
             "Automatic balancing is " (if state.is_automatic { "on" } else { "off" }) " (coreline.cluster.balance)."
         }))
         @if let Some(why) = state.paused.as_ref().filter(|_| state.is_running) {
-            (notice(Mood::Doubtful, format!("Balancing is paused, because {why}.")))
+            (notice(Tone::Doubtful, format!("Balancing is paused, because {why}.")))
         }
     }
 }
 
 /// Says why replicas that have to move cannot.
 pub(super) fn obstacles(state: &DescribeBalanceResponse) -> Html {
-    html! { @for obstacle in state.obstacles.iter().take(ROWS) { (notice(Mood::Doubtful, obstacle)) } }
+    html! { @for obstacle in state.obstacles.iter().take(ROWS) { (notice(Tone::Doubtful, obstacle)) } }
 }
 
 pub(super) fn moves(moves: &Moves) -> Html {
@@ -98,8 +98,8 @@ fn broker(row: &BrokerRow, offer: Offer<'_>) -> Html {
         tr {
             td { @if row.state == "unregistered" { "broker " (id) } @else { a href=(address(&["console", "nodes", &id], &[])) { "broker " (id) } } }
             td {
-                (badge(if row.state == "active" { Mood::Good } else { Mood::Bad }, &row.state))
-                @if let Some(mode) = &row.mode { " " (badge(Mood::Doubtful, mode)) }
+                (badge(if row.state == "active" { Tone::Good } else { Tone::Bad }, &row.state))
+                @if let Some(mode) = &row.mode { " " (badge(Tone::Doubtful, mode)) }
             }
             td { (row.rack.as_deref().unwrap_or("–")) }
             @for count in [row.replicas, row.leaders] { td.number { (number(count)) } }

@@ -6,7 +6,7 @@
 //! ```
 
 use super::clients::list_of_each;
-use super::page_elements::{Mood, address, facts, filter, notice, number, pager, rows_of_page, table};
+use super::page_elements::{Tone, address, facts, filter, notice, number, pager, rows_of_page, table};
 use super::{Page, Tab};
 use crate::answer::Refusal;
 use crate::app::{App, Work};
@@ -65,7 +65,7 @@ pub(super) async fn list(app: &App, asked: &Asked) -> Result<Page, Refusal> {
         ]
     };
     let content = html! {
-        @for problem in &problems { (notice(Mood::Doubtful, problem)) }
+        @for problem in &problems { (notice(Tone::Doubtful, problem)) }
         @if subscriptions == 0 {
             p.muted {
                 "The cluster has no subscription, so clients push no metrics. Create one with "
@@ -120,7 +120,7 @@ pub(super) async fn one(app: &App, asked: &Asked) -> Result<Page, Refusal> {
         p.muted { "All connections with this client id, user and address. Rates are measured for the heaviest clients only." }
         (table(["Broker", "Connections", "Requests/s", "Bytes in/s", "Bytes out/s"], seen))
         h2 { "As the client reports it" }
-        @if listed < all { (notice(Mood::Doubtful, format!("Only the first {listed} of {all} values are shown."))) }
+        @if listed < all { (notice(Tone::Doubtful, format!("Only the first {listed} of {all} values are shown."))) }
         (filter(query, "Filter by metric or label"))
         (table(["Metric", "Labels", "Value"], points[shown.clone()].iter().cloned()))
         (pager(query, &shown, points.len()))

@@ -1,6 +1,6 @@
 //! The open connections of all brokers.
 
-use super::page_elements::{Mood, age, filter, notice, number, pager, rows_of_page, table};
+use super::page_elements::{Tone, age, filter, notice, number, pager, rows_of_page, table};
 use super::{Page, Tab};
 use crate::answer::Refusal;
 use crate::app::{App, Work};
@@ -34,7 +34,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     rows.sort_by(|(_, a), (_, b)| (&a.client_id, &a.address).cmp(&(&b.client_id, &b.address)));
     let shown = rows_of_page(query, rows.len());
     let content = html! {
-        @for problem in &problems { (notice(Mood::Doubtful, problem)) }
+        @for problem in &problems { (notice(Tone::Doubtful, problem)) }
         (filter(query, "Filter by client id, user, address or software"))
         (table(HEADINGS, rows[shown.clone()].iter().map(|(broker, row)| cells(*broker, row))))
         (pager(query, &shown, rows.len()))

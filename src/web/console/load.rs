@@ -6,7 +6,7 @@
 //! /console/load?node=1               the load of one broker
 //! ```
 
-use super::page_elements::{Mood, ROWS, address, listed, notice, sorts};
+use super::page_elements::{ROWS, Tone, address, listed, notice, sorts};
 use super::{Page, Tab};
 use crate::answer::Refusal;
 use crate::app::{App, Work};
@@ -47,7 +47,7 @@ pub(super) async fn page(app: &App, asked: &Asked, rest: &[&str]) -> Result<Page
         rows.retain(|row| asked.user.may(Operation::Describe, Resource::Topic(&row.labels[0].to_string())));
     }
     let content = html! {
-        @for problem in &problems { (notice(Mood::Doubtful, problem)) }
+        @for problem in &problems { (notice(Tone::Doubtful, problem)) }
         p.muted {
             "The load of " @if let Some(node) = node { "broker " (node) } @else { "all brokers" }
             ". Clients and users are averaged over 5 to 10 seconds, everything else over 1 second."

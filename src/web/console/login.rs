@@ -1,7 +1,7 @@
 //! The login page and the logout. Programs need neither: they send a password or a token with each request.
 
 use super::layout::{self, Viewer};
-use super::page_elements::{Mood, address, notice};
+use super::page_elements::{Tone, address, notice};
 use super::{PATH, Page, Tab};
 use crate::answer::{Answer, Refusal};
 use crate::app::App;
@@ -46,7 +46,7 @@ pub(super) async fn serve(app: &App, asked: &Asked) -> Result<Answer, Refusal> {
         let is_logged_out = asked.query().get(LOGGED_OUT).is_some();
         let note = html! {
             @if is_logged_out {
-                (notice(Mood::Plain, html! {
+                (notice(Tone::Plain, html! {
                     "You have logged out of the console, but not of your identity provider. "
                     a href="/console/login/end" { "Log out there too" } "."
                 }))
@@ -90,12 +90,12 @@ async fn log_out_at_provider(app: &App, head: &Head) -> Answer {
         "The identity provider has no logout page for applications, or is not available. Log out on its own site.";
     match app.logins.provider_logout_page(head).await {
         Some(url) => Answer::see(&url),
-        None => page(app, "", PATH, StatusCode::OK, notice(Mood::Doubtful, why)),
+        None => page(app, "", PATH, StatusCode::OK, notice(Tone::Doubtful, why)),
     }
 }
 
 fn failure(refusal: &Refusal) -> Html {
-    notice(Mood::Bad, format!("Login failed: {}.", refusal.why))
+    notice(Tone::Bad, format!("Login failed: {}.", refusal.why))
 }
 
 fn page(app: &App, user: &str, next: &str, status: StatusCode, note: Html) -> Answer {

@@ -1,6 +1,6 @@
 //! The mirrors of other clusters, with the state and the lag of their topics.
 
-use super::page_elements::{Mood, ROWS, address, badge, bytes, facts, notice, number, table};
+use super::page_elements::{ROWS, Tone, address, badge, bytes, facts, notice, number, table};
 use super::{Page, Tab};
 use crate::answer::Refusal;
 use crate::app::{App, Work};
@@ -42,8 +42,8 @@ fn mirror(mut mirror: MirrorRow, details: &LinkDetails) -> Html {
         h2 { (mirror.name) }
         (facts(texts.map(|(name, text)| (name, html! { (text) }))))
         @for setting in details.settings() { p.muted { "Selection: " (setting) } }
-        @for problem in &mirror.problems { (notice(Mood::Doubtful, problem)) }
-        @for line in mirror.topics.iter().flat_map(|topic| &topic.set_aside).take(ROWS) { (notice(Mood::Doubtful, line)) }
+        @for problem in &mirror.problems { (notice(Tone::Doubtful, problem)) }
+        @for line in mirror.topics.iter().flat_map(|topic| &topic.set_aside).take(ROWS) { (notice(Tone::Doubtful, line)) }
         (table(["Topic", "State", "Lag", "Lag in seconds", "Note"], mirror.topics.iter().take(ROWS).map(cells)))
         @if mirror.topics.len() > ROWS {
             p.muted { "These are the " (ROWS) " topics with a note or the largest lag. " code { "coreline mirror describe" } " lists all." }
@@ -56,14 +56,14 @@ fn mirror(mut mirror: MirrorRow, details: &LinkDetails) -> Html {
 
 fn cells(topic: &TopicRow) -> [Html; 5] {
     let (records, ms) = topic.lag();
-    let mood = match topic.state.as_str() {
-        _ if topic.note.is_some() => Mood::Bad,
-        "mirroring" => Mood::Good,
-        _ => Mood::Plain,
+    let tone = match topic.state.as_str() {
+        _ if topic.note.is_some() => Tone::Bad,
+        "mirroring" => Tone::Good,
+        _ => Tone::Plain,
     };
     [
         html! { a href=(address(&["console", "topics", &topic.name], &[])) { (topic.name) } },
-        badge(mood, &topic.state),
+        badge(tone, &topic.state),
         html! { (number(records)) },
         html! { (seconds(ms)) },
         html! { (remark(topic)) },

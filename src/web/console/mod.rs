@@ -176,6 +176,6 @@ pub(super) fn refused(refusal: &Refusal) -> Answer {
 
 fn page_of(refusal: &Refusal) -> Page {
     let title = refusal.status.canonical_reason().unwrap_or("Error").to_owned();
-    let content = html! { (page_elements::notice(page_elements::Mood::Bad, &refusal.why)) };
+    let content = html! { (page_elements::notice(page_elements::Tone::Bad, &refusal.why)) };
     Page { title, tab: Tab::Overview, above: None, content, refresh: None }
 }

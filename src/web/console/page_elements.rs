@@ -35,9 +35,9 @@ const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.'
 /// The size of a small chart.
 const CHART: (f64, f64) = (240.0, 48.0);
 
-/// Whether something is good.
+/// The colour of a badge or notice, by whether something is good.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mood {
+pub(crate) enum Tone {
     /// It works.
     Good,
     /// Somebody should look at it.
@@ -48,7 +48,7 @@ pub(crate) enum Mood {
     Plain,
 }
 
-impl Mood {
+impl Tone {
     const fn class(self) -> &'static str {
         match self {
             Self::Good => "good",
@@ -60,13 +60,13 @@ impl Mood {
 }
 
 /// A word or two that stand out, such as a state.
-pub(crate) fn badge(mood: Mood, text: impl ToHtml) -> Html {
-    html! { span.badge.(mood.class()) { (text) } }
+pub(crate) fn badge(tone: Tone, text: impl ToHtml) -> Html {
+    html! { span.badge.(tone.class()) { (text) } }
 }
 
 /// A sentence for the user, above everything else.
-pub(crate) fn notice(mood: Mood, text: impl ToHtml) -> Html {
-    html! { p.notice.(mood.class()) { (text) } }
+pub(crate) fn notice(tone: Tone, text: impl ToHtml) -> Html {
+    html! { p.notice.(tone.class()) { (text) } }
 }
 
 /// Names with their values.

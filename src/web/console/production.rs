@@ -1,6 +1,6 @@
 //! The production checklist, as `coreline status --production` prints it.
 
-use super::page_elements::{Mood, ROWS, badge, notice};
+use super::page_elements::{ROWS, Tone, badge, notice};
 use super::{Page, Tab};
 use crate::answer::Refusal;
 use crate::app::{App, Work};
@@ -22,7 +22,7 @@ pub(super) async fn page(app: &Arc<App>, asked: &Asked) -> Result<Page, Refusal>
             let check = move |work: &Work| Ok(Checklist::gather(&status, &work.access));
             (describe(&app.on_thread(asked.user.asker(), check).await?), None)
         }
-        None => (notice(Mood::Plain, "Querying the brokers …"), Some(status_and_refresh(None).1)),
+        None => (notice(Tone::Plain, "Querying the brokers …"), Some(status_and_refresh(None).1)),
     };
     Ok(Page { title: "Production checklist".to_owned(), tab: Tab::Overview, above: Some(Vec::new()), content, refresh })
 }
@@ -30,10 +30,10 @@ pub(super) async fn page(app: &Arc<App>, asked: &Asked) -> Result<Page, Refusal>
 fn describe(checklist: &Checklist) -> Html {
     let (passed, failed): (Vec<&Point>, Vec<&Point>) =
         checklist.points.iter().partition(|point| point.findings.is_empty());
-    let mood = if failed.is_empty() { Mood::Good } else { Mood::Doubtful };
+    let tone = if failed.is_empty() { Tone::Good } else { Tone::Doubtful };
     html! {
-        (notice(mood, format!("{} of {} points pass.", passed.len(), checklist.points.len())))
-        @if !passed.is_empty() { p { @for point in passed { (badge(Mood::Good, point.name)) " " } } }
+        (notice(tone, format!("{} of {} points pass.", passed.len(), checklist.points.len())))
+        @if !passed.is_empty() { p { @for point in passed { (badge(Tone::Good, point.name)) " " } } }
         @for Point { name, findings } in failed {
             h2 { (name) }
             @for Finding { problem, command } in findings.iter().take(ROWS) {

@@ -1,7 +1,7 @@
 //! The two forms of an action: its fields, and the confirmation below its preview. No I/O.
 
 use super::{Action, Plan, SCOPE, setting_fields};
-use crate::console::page_elements::{Mood, notice};
+use crate::console::page_elements::{Tone, notice};
 use crate::console::settings::Setting;
 use crate::request::Params;
 use maud::{Html, html};
@@ -61,7 +61,7 @@ pub(super) fn preview(action: &Action, values: &Params, plan: &Plan) -> Html {
     html! {
         h2 { "What will happen" }
         (plan.effect)
-        @if let Some(loss) = &plan.loss { (notice(Mood::Bad, &loss.what)) }
+        @if let Some(loss) = &plan.loss { (notice(Tone::Bad, &loss.what)) }
         (plan.command.section())
         form.stacked method="post" action=(action.address(&[])) {
             @for Field(name, label, control) in action.fields {

@@ -32,7 +32,7 @@ pub(super) mod users;
 pub(super) use command::Command;
 pub(super) use form::{Control, Field};
 
-use super::page_elements::{Mood, address, notice};
+use super::page_elements::{Tone, address, notice};
 use super::{Page, Tab};
 use crate::User;
 use crate::answer::{Answer, Refusal};
@@ -373,7 +373,7 @@ pub(super) async fn serve(app: &Arc<App>, asked: &Asked, name: &str) -> Result<A
         asked.user.check(operation, resource)?;
     }
     let show = |refusal: Option<&Refusal>, content: Html| {
-        let content = html! { @if let Some(refusal) = refusal { (notice(Mood::Bad, &refusal.why)) } (content) };
+        let content = html! { @if let Some(refusal) = refusal { (notice(Tone::Bad, &refusal.why)) } (content) };
         let page =
             Page { title: action.title.to_owned(), tab: action.tab, above: Some(Vec::new()), content, refresh: None };
         Ok(super::show(app, &page, asked, refusal.map_or(StatusCode::OK, status_of)))

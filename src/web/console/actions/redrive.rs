@@ -4,7 +4,7 @@ use super::{Action, Command, Control, Field, Input, Needs, Plan, SCOPE, conflict
 use crate::answer::Refusal;
 use crate::app::Work;
 use crate::console::Tab;
-use crate::console::page_elements::{Mood, address, moment, notice, table};
+use crate::console::page_elements::{Tone, address, moment, notice, table};
 use coreline_client::groups::dead_letters::{DeadLetter, Source};
 use coreline_client::groups::redrive::{Limits, Redrive, Selection, Status, parse_offsets};
 use coreline_client::in_words::{counted, parse_date_time};
@@ -135,7 +135,7 @@ fn effect(found: &Redrive, group: &str) -> Html {
         @if found.invalid > 0 { p.muted { "Ignored because of invalid headers: " (counted(found.invalid, "record")) "." } }
         (letters(found, "Cause", |status| *status == Status::Ready))
         @if skipped > 0 {
-            (notice(Mood::Doubtful, format!("{} cannot be redriven.", counted(skipped, "letter"))))
+            (notice(Tone::Doubtful, format!("{} cannot be redriven.", counted(skipped, "letter"))))
             (letters(found, "Reason", is_skipped))
         }
     }

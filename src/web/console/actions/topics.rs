@@ -6,7 +6,7 @@ use super::{Action, Command, Field, Input, Needs, Plan, conflict};
 use crate::User;
 use crate::answer::Refusal;
 use crate::app::App;
-use crate::console::page_elements::{Mood, address, bytes, notice, number, table};
+use crate::console::page_elements::{Tone, address, bytes, notice, number, table};
 use crate::console::settings::Setting;
 use crate::console::{Tab, settings};
 use crate::request::Params;
@@ -225,7 +225,7 @@ async fn grow(input: Input) -> Result<Plan, Refusal> {
     send(Mode::ValidateOnly).await?;
     let effect = html! {
         p { "The topic " strong { (name) } " will grow from " (before) " to " (count) " partitions." }
-        (notice(Mood::Doubtful, "Partitions cannot be removed. Producers will map keys to other partitions than before, so new records of a key may be consumed before its older ones."))
+        (notice(Tone::Doubtful, "Partitions cannot be removed. Producers will map keys to other partitions than before, so new records of a key may be consumed before its older ones."))
     };
     let command = Command::new("coreline topic alter").argument(&name).flag("partitions", count);
     Ok(Plan::leading_to(page_of(&name), effect, command, send(Mode::Apply)))

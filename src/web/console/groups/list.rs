@@ -1,9 +1,9 @@
 //! All groups, the ones that lag most first.
 
-use super::{REFRESH, address_of, known_to, mood_of, or_dash};
+use super::{REFRESH, address_of, known_to, or_dash, tone_of};
 use crate::answer::Refusal;
 use crate::app::{App, Work};
-use crate::console::page_elements::{Mood, address, badge, chart, filter, notice, pager, period, rows_of_page};
+use crate::console::page_elements::{Tone, address, badge, chart, filter, notice, pager, period, rows_of_page};
 use crate::console::{Page, Tab};
 use crate::history::History;
 use crate::login::User;
@@ -79,8 +79,8 @@ fn ask(work: &Work, user: &User, query: &Params) -> Result<Found, Error> {
 
 fn list(found: &Found, history: &History, query: &Params, is_seen: impl Fn(&str) -> bool) -> Html {
     html! {
-        @for (broker, why) in &found.silent { (notice(Mood::Doubtful, format!("The groups of broker {broker} are missing: {why}"))) }
-        @for why in &found.failures { (notice(Mood::Doubtful, format!("Lags may be missing: {why}"))) }
+        @for (broker, why) in &found.silent { (notice(Tone::Doubtful, format!("The groups of broker {broker} are missing: {why}"))) }
+        @for why in &found.failures { (notice(Tone::Doubtful, format!("Lags may be missing: {why}"))) }
         (filter(query, "Filter by name"))
         div.scroll {
             table {
@@ -102,7 +102,7 @@ fn list(found: &Found, history: &History, query: &Params, is_seen: impl Fn(&str)
                             }
                             @if topics.len() > TOPICS_MAX { span.muted { " and " (topics.len() - TOPICS_MAX) " more" } }
                         }
-                        td { (badge(mood_of(&group.state), &group.state)) }
+                        td { (badge(tone_of(&group.state), &group.state)) }
                         td.number { (or_dash(members.map(|members| members as i64))) }
                     }
                 }

@@ -12,7 +12,7 @@ mod reset;
 mod share;
 
 use super::Page;
-use super::page_elements::{Mood, address, number};
+use super::page_elements::{Tone, address, number};
 use crate::answer::{Answer, Refusal};
 use crate::app::App;
 use crate::login::User;
@@ -64,13 +64,13 @@ fn lateness(lags: &[Lag]) -> Html {
     html! { @if lags.is_empty() { (or_dash(None)) } @else { (in_words(&total(lags))) } }
 }
 
-fn mood_of(state: &str) -> Mood {
+fn tone_of(state: &str) -> Tone {
     match state {
-        "Stable" => Mood::Good,
-        "Empty" => Mood::Plain,
-        "Dead" => Mood::Bad,
+        "Stable" => Tone::Good,
+        "Empty" => Tone::Plain,
+        "Dead" => Tone::Bad,
         // Its members get new partitions.
-        _ => Mood::Doubtful,
+        _ => Tone::Doubtful,
     }
 }
 

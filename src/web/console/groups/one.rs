@@ -1,11 +1,11 @@
 //! One group: its members, the partitions that each reads, and how far it is behind.
 
-use super::{REFRESH, lateness, mood_of, or_dash, share};
+use super::{REFRESH, lateness, or_dash, share, tone_of};
 use crate::answer::Refusal;
 use crate::app::{App, Work};
 use crate::console::actions::{Offer, groups::DELETE, is_offered, redrive::REDRIVE};
 use crate::console::page_elements::{
-    Mood, address, badge, chart, facts, notice, number, pager, period, rows_of_page, sorts,
+    Tone, address, badge, chart, facts, notice, number, pager, period, rows_of_page, sorts,
 };
 use crate::console::{Page, Tab};
 use crate::history::History;
@@ -59,7 +59,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
             @if found.group.kind == SHARE { (Offer::to(&asked.user, app).link(&REDRIVE, &[("group", &name)])) }
             (Offer::to(&asked.user, app).link(&DELETE, &[("group", &name)]))
         }
-        @for warning in found.lags.iter().flat_map(retention_warnings).take(CHARTS_MAX) { (notice(Mood::Doubtful, format!("Group {warning}."))) }
+        @for warning in found.lags.iter().flat_map(retention_warnings).take(CHARTS_MAX) { (notice(Tone::Doubtful, format!("Group {warning}."))) }
         @if found.group.kind == SHARE {
             (share::describe(&found.group, &shared, &found.lags, asked.query()))
         } @else {
@@ -111,7 +111,7 @@ fn describe(found: &Found, history: &History, query: &Params, is_seen: impl Fn(&
     let period = period(&history.lags);
     html! {
         (facts([
-            ("State", badge(mood_of(state), state)),
+            ("State", badge(tone_of(state), state)),
             ("Lag", html! { (number(lag)) }),
             ("Lag in time", lateness(&found.lags)),
             (period.as_str(), chart(&history.lags.line(group), "lag")),

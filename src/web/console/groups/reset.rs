@@ -5,7 +5,7 @@ use crate::User;
 use crate::answer::{Answer, Refusal};
 use crate::app::{App, Work};
 use crate::console::actions::{self, Command, SCOPE};
-use crate::console::page_elements::{Mood, notice, number, pager, rows_of_page};
+use crate::console::page_elements::{Tone, notice, number, pager, rows_of_page};
 use crate::console::{Page, Tab};
 use crate::request::{Asked, Params};
 use coreline_client::groups::{Groups, Member, TopicPartition};
@@ -135,7 +135,7 @@ fn command(group: &str, offsets: &Offsets) -> Command {
 
 fn members_to_stop(members: &[Member]) -> Html {
     html! {
-        (notice(Mood::Doubtful, "The group has active members. Stop them first, or they will overwrite the new offsets."))
+        (notice(Tone::Doubtful, "The group has active members. Stop them first, or they will overwrite the new offsets."))
         ul {
             @for member in members.iter().take(NAMED_MAX) { li.wrap { (member.client_id) " at " (member.host) } }
             @if members.len() > NAMED_MAX { li.muted { "and " (members.len() - NAMED_MAX) " more" } }

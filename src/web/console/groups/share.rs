@@ -1,6 +1,6 @@
 //! One share group: how many records wait in each partition, and who works on them.
 
-use super::{lateness, mood_of, or_dash};
+use super::{lateness, or_dash, tone_of};
 use crate::console::page_elements::{address, badge, facts, number, pager, rows_of_page};
 use crate::request::Params;
 use coreline_client::groups::share::{Progress, age_in_words, total_lag};
@@ -27,7 +27,7 @@ pub(super) fn describe(
     let waiting_for = |progress: &Progress| progress.age_ms.filter(|_| progress.lag != Some(0));
     html! {
         (facts([
-            ("State", badge(mood_of(state), state)),
+            ("State", badge(tone_of(state), state)),
             ("Lag", html! { (or_dash(total_lag(partitions))) }),
             ("Oldest record", html! { (age(partitions.values().filter_map(waiting_for).max())) }),
             ("Lag in time", lateness(lags)),

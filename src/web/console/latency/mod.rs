@@ -11,7 +11,7 @@ mod heat_map;
 mod objective;
 mod slow;
 
-use super::page_elements::{Mood, address, moment, notice, number, time};
+use super::page_elements::{Tone, address, moment, notice, number, time};
 use super::{Page, Tab};
 use crate::answer::Refusal;
 use crate::app::App;
@@ -49,7 +49,7 @@ pub(super) fn page(app: &App, asked: &Asked, rest: &[&str]) -> Result<Page, Refu
         (objective::section(&history.objectives, node))
         section {
             h2 { "Request stages" }
-            @if newest.is_none() { (notice(Mood::Plain, "No data yet, or this broker did not respond to the last query.")) }
+            @if newest.is_none() { (notice(Tone::Plain, "No data yet, or this broker did not respond to the last query.")) }
             (table(newest.map(Vec::as_slice).unwrap_or_default(), node, query))
         }
     };

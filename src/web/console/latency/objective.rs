@@ -1,6 +1,6 @@
 //! Whether brokers meet `coreline.latency.objective.ms`, and which clients they throttle for it.
 
-use crate::console::page_elements::{Mood, notice, number, time};
+use crate::console::page_elements::{Tone, notice, number, time};
 use coreline_client::in_words::bytes;
 use coreline_formats::protocol::describe_objective::DescribeObjectiveResponse;
 use coreline_pacing::fair_share::objective::State;
@@ -27,14 +27,14 @@ fn per_second(count: i64) -> String {
 
 fn verdict(broker: i32, found: &DescribeObjectiveResponse) -> Html {
     let objective = format!("its objective of {} for the p99 of light producers", time(found.objective_nanos));
-    let (mood, mut text) = if found.state == State::Unreachable.number() as i8 {
+    let (tone, mut text) = if found.state == State::Unreachable.number() as i8 {
         let advice = "Throttling does not help, so it is off. The stages below show what is slow";
-        (Mood::Bad, format!("Broker {broker} cannot meet {objective}. {advice}."))
+        (Tone::Bad, format!("Broker {broker} cannot meet {objective}. {advice}."))
     } else if found.limit_bytes_per_second > 0 {
         let limit = per_second(found.limit_bytes_per_second);
-        (Mood::Plain, format!("Broker {broker} limits each heavy connection to {limit}, to meet {objective}."))
+        (Tone::Plain, format!("Broker {broker} limits each heavy connection to {limit}, to meet {objective}."))
     } else {
-        (Mood::Good, format!("Broker {broker} meets {objective} without throttling."))
+        (Tone::Good, format!("Broker {broker} meets {objective} without throttling."))
     };
     text +=
         &format!(" Since startup, {} of {} requests took longer.", number(found.late_requests), number(found.requests));
@@ -42,7 +42,7 @@ fn verdict(broker: i32, found: &DescribeObjectiveResponse) -> Html {
         let (fixed, rate) = (time(found.disk_fixed_nanos), per_second(found.disk_bytes_per_second));
         text += &format!(" Its disk writes {rate}, and needs {fixed} more for each fsync.");
     }
-    notice(mood, &text)
+    notice(tone, &text)
 }
 
 fn throttled(found: &DescribeObjectiveResponse) -> Html {

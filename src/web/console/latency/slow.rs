@@ -1,7 +1,7 @@
 //! Slow requests with their stages, and what they waited for.
 
 use super::heat_map::{MINUTE_MS, clock};
-use crate::console::page_elements::{Mood, facts, moment, notice, time};
+use crate::console::page_elements::{Tone, facts, moment, notice, time};
 use crate::history::latencies::{Latencies, SlowRequest};
 use coreline_client::slow_requests::{Bar, busy, reasons, stage_name, title, total, waterfall};
 use coreline_monitoring::latency::Stage;
@@ -37,7 +37,7 @@ pub(super) fn of_minute(latencies: &Latencies, (broker, core): (Option<i32>, Opt
             ", the slowest first."
         }
         @if slow.is_empty() {
-            (notice(Mood::Plain, NONE_KEPT))
+            (notice(Tone::Plain, NONE_KEPT))
         }
         @for slow in slow { (one(slow)) }
         (meanings())

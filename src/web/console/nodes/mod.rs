@@ -2,7 +2,7 @@
 
 mod one;
 
-use super::page_elements::{Mood, age, badge, bytes, heat, notice, number, pager, rows_of_page};
+use super::page_elements::{Tone, age, badge, bytes, heat, notice, number, pager, rows_of_page};
 use super::{Page, Tab, page_elements};
 use crate::answer::Refusal;
 use crate::app::App;
@@ -31,7 +31,7 @@ pub(super) async fn page(app: &Arc<App>, asked: &Asked, rest: &[&str]) -> Result
     let nodes = Nodes { image: &image, status, findings: &found, history: &history };
     let content = html! {
         @if let Some(Err(refusal)) = &answered {
-            (notice(Mood::Bad, format!("Some information is unavailable: {refusal}")))
+            (notice(Tone::Bad, format!("Some information is unavailable: {refusal}")))
         }
         @match rest {
             [] => {
@@ -113,9 +113,9 @@ impl Node<'_> {
         let has_failed = self.findings.iter().any(|finding| finding.is_failure());
         html! {
             @match (self.registered, has_failed) {
-                (Some(_), _) if !self.is_active => (badge(Mood::Bad, "fenced")),
-                (_, true) => (badge(Mood::Bad, "unhealthy")),
-                (Some(_), false) => (badge(Mood::Good, "active")),
+                (Some(_), _) if !self.is_active => (badge(Tone::Bad, "fenced")),
+                (_, true) => (badge(Tone::Bad, "unhealthy")),
+                (Some(_), false) => (badge(Tone::Good, "active")),
                 (None, false) => (self.metadata()),
             }
         }
@@ -124,7 +124,7 @@ impl Node<'_> {
     /// Says how far the node has followed the metadata.
     fn metadata(&self) -> Html {
         if let Some(finding) = self.as_controller {
-            return badge(Mood::from(finding.severity), finding.sentence.to_string());
+            return badge(Tone::from(finding.severity), finding.sentence.to_string());
         }
         let progress = self.quorum.and_then(|quorum| {
             let replica = quorum.voters.iter().chain(&quorum.observers).find(|replica| replica.id == self.id)?;
@@ -270,9 +270,9 @@ mod tests {
         status.brokers[0].stuck.push(StuckJob { kind: "backup".into(), message: "WHY".into() });
         let found = findings::of(&status);
         let nodes = Nodes { image: &image, status: Some(&status), findings: &found, history: &history };
-        for (id, mood, word) in [(1, Mood::Bad, "unhealthy"), (3, Mood::Bad, "unreachable"), (4, Mood::Good, "active")]
+        for (id, tone, word) in [(1, Tone::Bad, "unhealthy"), (3, Tone::Bad, "unreachable"), (4, Tone::Good, "active")]
         {
-            assert_eq!(nodes.node(id).state().into_string(), badge(mood, word).into_string());
+            assert_eq!(nodes.node(id).state().into_string(), badge(tone, word).into_string());
         }
     }
 

@@ -1,7 +1,7 @@
 //! One node: its cores over the last hour, and its partitions.
 
 use super::super::page_elements::{
-    Mood, address, badge, bytes, chart_up_to, facts, filter, listed, meter, notice, number, pager, period,
+    Tone, address, badge, bytes, chart_up_to, facts, filter, listed, meter, notice, number, pager, period,
     rows_of_page, time,
 };
 use super::{Node, Nodes, nothing};
@@ -55,7 +55,7 @@ fn about(node: &Node<'_>) -> Html {
         }));
     }
     html! {
-        @for finding in &node.findings { (notice(Mood::from(finding.severity), finding.sentence.to_string())) }
+        @for finding in &node.findings { (notice(Tone::from(finding.severity), finding.sentence.to_string())) }
         (facts(known))
     }
 }
@@ -150,7 +150,7 @@ fn partitions(image: &ClusterImage, node: i32, core: Option<u16>, asked: &Asked)
                         td {
                             @if partition.isr.contains(&broker) { "in sync" }
                             @else if partition.adding.contains(&broker) { "catching up" }
-                            @else { (badge(Mood::Doubtful, "not in sync")) }
+                            @else { (badge(Tone::Doubtful, "not in sync")) }
                         }
                     }
                 }

@@ -2,7 +2,7 @@
 
 mod notices;
 
-use super::page_elements::{Mood, address, bytes, card, chart, chart_up_to, meter, notice, number, period, time};
+use super::page_elements::{Tone, address, bytes, card, chart, chart_up_to, meter, notice, number, period, time};
 use super::topics::Troubles;
 use super::{Page, Tab};
 use crate::answer::Refusal;
@@ -83,16 +83,16 @@ pub(super) async fn page(app: &Arc<App>, asked: &Asked) -> Result<Page, Refusal>
 /// Says whether the cluster is healthy, and what was `found`. `history` is there for who may see the nodes.
 fn health(answered: Option<&Answered>, found: &[Finding<'_>], history: Option<&History>) -> Html {
     match answered {
-        None => return notice(Mood::Plain, "Querying the brokers …"),
-        Some(Err(refusal)) => return notice(Mood::Bad, format!("The state of the cluster is unknown: {refusal}")),
+        None => return notice(Tone::Plain, "Querying the brokers …"),
+        Some(Err(refusal)) => return notice(Tone::Bad, format!("The state of the cluster is unknown: {refusal}")),
         Some(Ok(_)) => {}
     }
     let mut shown = notices(found, history.is_some());
     shown.extend(history.into_iter().flat_map(overworked_cores));
     html! {
-        @if findings::is_healthy(found) { (notice(Mood::Good, "The cluster is healthy.")) }
+        @if findings::is_healthy(found) { (notice(Tone::Good, "The cluster is healthy.")) }
         @for Notice { severity, what, help, page } in &shown {
-            (notice(Mood::from(*severity), html! {
+            (notice(Tone::from(*severity), html! {
                 @if let Some(page) = page { a href=(page) { (what) } } @else { (what) }
                 @if !help.is_empty() { br; span.muted { (help) } }
             }))

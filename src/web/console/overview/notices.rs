@@ -1,7 +1,7 @@
 //! Presents the findings about a cluster as notices: sums up similar ones, and links each to the page that shows more.
 //! [`coreline_client::findings`] decides what is wrong.
 
-use crate::console::page_elements::{Mood, address};
+use crate::console::page_elements::{Tone, address};
 use coreline_client::findings::{Finding, Kind, Severity, Subject};
 use coreline_client::in_words::counted;
 use coreline_formats::cold::Order;
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 /// Notices of one kind that are listed.
 const LISTED_MAX: usize = 5;
 
-impl From<Severity> for Mood {
+impl From<Severity> for Tone {
     fn from(severity: Severity) -> Self {
         match severity {
             Severity::Failure => Self::Bad,

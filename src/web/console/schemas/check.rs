@@ -3,7 +3,7 @@
 use super::{address_of, ask};
 use crate::answer::Refusal;
 use crate::app::App;
-use crate::console::page_elements::{Mood, notice};
+use crate::console::page_elements::{Tone, notice};
 use crate::console::{Page, Tab};
 use crate::request::Asked;
 use bytes::Bytes;
@@ -55,14 +55,14 @@ fn body(kind: &str, text: &str, references: &str) -> Result<Bytes, Refusal> {
 fn result(answer: Result<Value, Refusal>) -> Html {
     let answer = match answer {
         Ok(answer) => answer,
-        Err(refusal) => return notice(Mood::Bad, &refusal.why),
+        Err(refusal) => return notice(Tone::Bad, &refusal.why),
     };
     if answer["is_compatible"].as_bool() == Some(true) {
-        return notice(Mood::Good, "Compatible: this schema can be registered as the next version.");
+        return notice(Tone::Good, "Compatible: this schema can be registered as the next version.");
     }
     let problems = answer["messages"].as_array().map_or(&[][..], Vec::as_slice);
     html! {
-        (notice(Mood::Bad, "Not compatible: this schema violates the compatibility level of the subject."))
+        (notice(Tone::Bad, "Not compatible: this schema violates the compatibility level of the subject."))
         ul {
             @for problem in problems.iter().filter_map(Value::as_str).take(PROBLEMS_MAX) { li.wrap { (problem) } }
             @if problems.len() > PROBLEMS_MAX { li.muted { "and " (problems.len() - PROBLEMS_MAX) " more" } }

@@ -12,7 +12,7 @@ mod subject;
 
 use super::actions::Offer;
 use super::actions::schemas::{PURGE, REGISTER, SET_LEVEL};
-use super::page_elements::{Mood, address, filter, notice, pager, rows_of_page};
+use super::page_elements::{Tone, address, filter, notice, pager, rows_of_page};
 use super::{Page, Tab};
 use crate::User;
 use crate::answer::Refusal;
@@ -82,7 +82,7 @@ async fn level_of(app: &App, asked: &Asked, subject: &str) -> String {
 async fn list(app: &App, asked: &Asked) -> Page {
     let content = match get(app, asked, &["subjects"]).await {
         Ok(subjects) => subjects_of_page(app, asked, &subjects).await,
-        Err(refusal) => notice(Mood::Bad, &refusal.why),
+        Err(refusal) => notice(Tone::Bad, &refusal.why),
     };
     Page { title: "Schemas".to_owned(), tab: Tab::Schemas, above: None, content, refresh: Some(REFRESH) }
 }

@@ -4,7 +4,7 @@ use super::GROUPS_DISABLED;
 use super::acls::{HEADINGS, NO_AUTHORIZER, cells};
 use crate::answer::Refusal;
 use crate::console::actions::acls::read_access;
-use crate::console::page_elements::{Mood, ROWS, notice, table};
+use crate::console::page_elements::{ROWS, Tone, notice, table};
 use crate::request::Params;
 use coreline_security::acl_binding::{Operation, Permission, ResourceKind};
 use coreline_security::acl_matching::{Client, Verdict, address};
@@ -13,7 +13,7 @@ use coreline_security::{Acls, Groups};
 use maud::{Html, html};
 
 pub(super) fn content(acls: &Acls, rules: Option<&AuthorizerRules>, query: &Params) -> Html {
-    let Some(rules) = rules else { return notice(Mood::Plain, NO_AUTHORIZER) };
+    let Some(rules) = rules else { return notice(Tone::Plain, NO_AUTHORIZER) };
     let value = |name: &str| query.get(name).unwrap_or_default();
     let choice = |name: &str, all: Vec<&str>| html! { select name=(name) { @for one in all { option selected[one == value(name)] { (one) } } } };
     let operations = Operation::ALL.iter().filter(|operation| **operation != Operation::All);
@@ -32,7 +32,7 @@ pub(super) fn content(acls: &Acls, rules: Option<&AuthorizerRules>, query: &Para
             }
         }
         @if query.get("principal").is_some() {
-            (verdict(acls, rules, query).unwrap_or_else(|refusal| notice(Mood::Bad, refusal.why)))
+            (verdict(acls, rules, query).unwrap_or_else(|refusal| notice(Tone::Bad, refusal.why)))
         }
     }
 }
@@ -44,7 +44,7 @@ fn verdict(acls: &Acls, rules: &AuthorizerRules, query: &Params) -> Result<Html,
     let named = query.get("groups").unwrap_or_default().split(',').map(str::trim).filter(|name| !name.is_empty());
     let groups: Groups = named.chain(principal.is_group().then_some(principal.name.as_str())).collect();
     if principal.is_group() && !acls.roles().are_enabled() {
-        return Ok(notice(Mood::Plain, GROUPS_DISABLED));
+        return Ok(notice(Tone::Plain, GROUPS_DISABLED));
     }
     let client = Client { principal: &principal, address: query.get("host").map(parse).transpose()?, groups: &groups };
     let resource = (kind, name.as_str());
@@ -60,9 +60,9 @@ fn verdict(acls: &Acls, rules: &AuthorizerRules, query: &Params) -> Result<Html,
         }
         _ => (false, "no ACL allows it"),
     };
-    let (mood, word, may) = if is_allowed { (Mood::Good, "Allowed", "may") } else { (Mood::Bad, "Denied", "may not") };
+    let (tone, word, may) = if is_allowed { (Tone::Good, "Allowed", "may") } else { (Tone::Bad, "Denied", "may not") };
     Ok(html! {
-        (notice(mood, format!("{word}: {principal} {may} {} on {} {name}, because {why}.", operation.name(), kind.name())))
+        (notice(tone, format!("{word}: {principal} {may} {} on {} {name}, because {why}.", operation.name(), kind.name())))
         @if client.address.is_none() { p.muted { "Without an IP address, ACLs for particular hosts are not considered." } }
         @if !matching.is_empty() { h2 { "Matching ACLs" } (table(HEADINGS, matching.into_iter().take(ROWS).map(cells))) }
     })

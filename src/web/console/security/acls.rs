@@ -2,7 +2,7 @@
 
 use crate::console::actions::Offer;
 use crate::console::actions::acls::{ADD, PARAMETERS, REMOVE};
-use crate::console::page_elements::{Mood, filter, notice, pager, rows_of_page};
+use crate::console::page_elements::{Tone, filter, notice, pager, rows_of_page};
 use crate::request::Params;
 use coreline_security::{Acl, Acls};
 use maud::{Html, html};
@@ -20,7 +20,7 @@ pub(in crate::console) fn cells(acl: &Acl) -> [String; 7] {
 
 pub(super) fn list(acls: &Acls, has_authorizer: bool, query: &Params, offer: Offer<'_>) -> Html {
     if !has_authorizer {
-        return notice(Mood::Plain, NO_AUTHORIZER);
+        return notice(Tone::Plain, NO_AUTHORIZER);
     }
     let is_wanted = |acl: &&Acl| {
         query.get("q").is_none_or(|text| acl.name.contains(text) || acl.principal.to_string().contains(text))

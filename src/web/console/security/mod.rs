@@ -13,7 +13,7 @@ pub(super) mod acls;
 pub(super) mod quotas;
 
 use super::actions::{Offer, users};
-use super::page_elements::{Mood, address, filter, notice, pager, rows_of_page, table};
+use super::page_elements::{Tone, address, filter, notice, pager, rows_of_page, table};
 use super::{Page, Tab};
 use crate::answer::Refusal;
 use crate::app::App;
@@ -74,7 +74,7 @@ fn role_list(security: &SecurityImage, query: &Params) -> Html {
         [html! { (role) }, html! { (user) }, html! { a href=(acls) { "ACLs" } }]
     });
     html! {
-        @if !roles.are_enabled() { (notice(Mood::Plain, GROUPS_DISABLED)) }
+        @if !roles.are_enabled() { (notice(Tone::Plain, GROUPS_DISABLED)) }
         (filter(query, "Filter by role or user"))
         (table(["Role", "User", "Permissions"], rows))
         (pager(query, &shown, found.len()))

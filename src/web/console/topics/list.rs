@@ -3,7 +3,7 @@
 
 use super::super::actions::{Offer, topics::CREATE};
 use super::super::page_elements::{
-    Mood, address, badge, bytes, filter, listed, notice, number, pager, rows_of_page, sorts,
+    Tone, address, badge, bytes, filter, listed, notice, number, pager, rows_of_page, sorts,
 };
 use super::super::{Page, Tab};
 use super::Troubles;
@@ -143,7 +143,7 @@ fn list(work: &Work, config: &BrokerConfig, image: &ClusterImage, asked: &Asked,
     figures.add_retentions(config, image, user, on_page);
     let measured = of_all.unwrap_or_else(|| figures.add_volumes(work, user, on_page));
     html! {
-        @if let Err(why) = measured { (notice(Mood::Doubtful, format!("Sizes and records are incomplete: {why}"))) }
+        @if let Err(why) = measured { (notice(Tone::Doubtful, format!("Sizes and records are incomplete: {why}"))) }
         div.scroll {
             table {
                 tr {
@@ -190,9 +190,9 @@ fn row(image: &ClusterImage, topic: &TopicImage, figures: &Figures) -> Html {
 /// Says what is wrong with the partitions of a topic; nothing if they are well.
 pub(super) fn state(troubles: Troubles) -> Html {
     html! {
-        @if troubles.offline > 0 { (badge(Mood::Bad, format!("{} offline", troubles.offline))) " " }
+        @if troubles.offline > 0 { (badge(Tone::Bad, format!("{} offline", troubles.offline))) " " }
         @if troubles.under_replicated > 0 {
-            (badge(Mood::Doubtful, format!("{} under-replicated", troubles.under_replicated)))
+            (badge(Tone::Doubtful, format!("{} under-replicated", troubles.under_replicated)))
         }
     }
 }

@@ -1,6 +1,6 @@
 //! One topic: what it is set to, and where its partitions are.
 
-use super::super::page_elements::{Mood, address, bytes, chart, facts, notice, number, pager, period, rows_of_page};
+use super::super::page_elements::{Tone, address, bytes, chart, facts, notice, number, pager, period, rows_of_page};
 use super::super::{Page, Tab};
 use super::list::state;
 use super::logs::{ByPartition, Logs};
@@ -83,7 +83,7 @@ pub(super) async fn page(app: &App, asked: &Asked, image: &ClusterImage, topic: 
             @for action in actions { (offer.link(action, &[this])) }
         }
         (overview(image, topic, &app.history(), &details.used))
-        @for why in &details.failures { (notice(Mood::Doubtful, format!("Groups and clients may be missing: {why}"))) }
+        @for why in &details.failures { (notice(Tone::Doubtful, format!("Groups and clients may be missing: {why}"))) }
         (super::readers::sections(&details.used))
         h2 { "Partitions" }
         (partitions(image, topic, &shown, &details))
@@ -91,7 +91,7 @@ pub(super) async fn page(app: &App, asked: &Asked, image: &ClusterImage, topic: 
         h2 { "Settings" }
         @match &details.settings {
             Ok(settings) => (by_source(settings, &edit)),
-            Err(why) => (notice(Mood::Plain, format!("Failed to describe the settings: {why}"))),
+            Err(why) => (notice(Tone::Plain, format!("Failed to describe the settings: {why}"))),
         }
     };
     let (title, above) = (topic.name.to_string(), Some(Vec::new()));

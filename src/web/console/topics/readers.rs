@@ -1,6 +1,6 @@
 //! The groups and the clients that use a topic.
 
-use super::super::page_elements::{Mood, ROWS, address, notice, number, pager, rows_of_page, table};
+use super::super::page_elements::{ROWS, Tone, address, notice, number, pager, rows_of_page, table};
 use super::super::{Page, Tab};
 use crate::answer::Refusal;
 use crate::app::{App, Work};
@@ -48,7 +48,7 @@ pub(super) async fn page(app: &App, asked: &Asked, topic: &TopicImage) -> Result
     let shown = rows_of_page(asked.query(), found.len());
     let above = vec![(topic.name.to_string(), address(&["console", "topics", &topic.name], &[]))];
     let content = html! {
-        @for why in &failures { (notice(Mood::Doubtful, format!("Groups may be missing: {why}"))) }
+        @for why in &failures { (notice(Tone::Doubtful, format!("Groups may be missing: {why}"))) }
         (groups(&found[shown.clone()]))
         (pager(asked.query(), &shown, found.len()))
     };

@@ -1,6 +1,6 @@
 //! One record, with everything that is known of it.
 
-use super::super::page_elements::{Mood, address, bytes, facts, notice};
+use super::super::page_elements::{Tone, address, bytes, facts, notice};
 use super::super::{Page, Tab};
 use super::logs::{Logs, Visitor};
 use super::record_display::{ALONE, Content, Decode, IN_LIST};
@@ -114,7 +114,7 @@ fn content(topic: &str, (partition, offset): (i32, i64), whole: &Whole) -> Html 
     let batch = &whole.batch;
     html! {
         @if let Some(mark) = whole.mark {
-            (notice(Mood::Doubtful, format!("The transaction of this record is {mark}, so consumers with read_committed do not get it.")))
+            (notice(Tone::Doubtful, format!("The transaction of this record is {mark}, so consumers with read_committed do not get it.")))
         }
         h2 { "Key" }
         (whole.key.to_markup(false))

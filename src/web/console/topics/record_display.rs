@@ -10,7 +10,7 @@
 //! Invisible characters are shown as their code points, so that a text can neither hide nor reorder its parts.
 
 use super::super::indent::indented;
-use super::super::page_elements::{Mood, badge, bytes as in_bytes};
+use super::super::page_elements::{Tone, badge, bytes as in_bytes};
 use crate::registry::Decoded;
 use coreline_formats::log::batch::Record;
 use coreline_registry::wire::{ambiguous_integer, id_headers, identify, with_prefix};
@@ -163,14 +163,14 @@ impl Content {
             @if let Some(schema) = self.schema { span.muted { "schema " (schema) } " " }
             @if let Some(why) = &self.trouble { span.muted { (visible(why)) } " " }
             @match self.form {
-                Form::Null => (badge(Mood::Plain, "null")),
-                Form::Empty => (badge(Mood::Plain, "empty")),
+                Form::Null => (badge(Tone::Plain, "null")),
+                Form::Empty => (badge(Tone::Plain, "empty")),
                 Form::Text | Form::Bytes => pre.value.short[is_short].wrap[self.form == Form::Text] {
                     @if self.is_json && self.text.len() <= COLOURED_BYTES_MAX { (coloured(&self.text)) } @else { (visible(&self.text)) }
                 },
             }
             @if let Some(integer) = self.integer { span.muted { "as a 64-bit integer: " (integer) } " " }
-            @if self.is_cut { (badge(Mood::Plain, "truncated")) " " }
+            @if self.is_cut { (badge(Tone::Plain, "truncated")) " " }
             @if self.is_cut || is_short && is_long { span.muted { (in_bytes(self.size as u64)) " in total" } " " }
         }
     }

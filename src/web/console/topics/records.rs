@@ -1,7 +1,7 @@
 //! The records of a topic: the newest ones, or those from an offset or a time on, filtered by key and text while they are read.
 
 use super::super::actions::{Offer, produce::PRODUCE};
-use super::super::page_elements::{Mood, address, listed, moment, notice, number};
+use super::super::page_elements::{Tone, address, listed, moment, notice, number};
 use super::super::{Page, Tab};
 use super::logs::{ByPartition, Logs, Visitor};
 use super::record_display::{Content, Decode, IN_LIST};
@@ -155,9 +155,9 @@ pub(super) async fn page(app: &App, asked: &Asked, topic: &TopicImage) -> Result
         (form(query))
         @if count < topic.partitions.len() && query.get("partition").is_none() {
             @let all = topic.partitions.len();
-            (notice(Mood::Plain, format!("These are the first {count} of {all} partitions: choose one to see others.")))
+            (notice(Tone::Plain, format!("These are the first {count} of {all} partitions: choose one to see others.")))
         }
-        @for trouble in &found.troubles { (notice(Mood::Doubtful, trouble)) }
+        @for trouble in &found.troubles { (notice(Tone::Doubtful, trouble)) }
         (table(&topic.name, &found.records))
         (end(query, &found, &wanted))
     };

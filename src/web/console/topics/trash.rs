@@ -3,7 +3,7 @@
 use crate::answer::Refusal;
 use crate::app::{App, Work};
 use crate::console::actions::{Action, Command, Control, Field, Input, Needs, Offer, Plan, conflict};
-use crate::console::page_elements::{Mood, address, moment, notice, pager, rows_of_page, table};
+use crate::console::page_elements::{Tone, address, moment, notice, pager, rows_of_page, table};
 use crate::console::{Page, Tab};
 use crate::request::Asked;
 use coreline_client::groups::share::age_in_words;
@@ -72,11 +72,11 @@ async fn undelete(input: Input) -> Result<Plan, Refusal> {
             "The topic " strong { (name) } " will come back with its " (counted(topic.partitions, "partition"))
             ", its records, its settings and the offsets that groups had committed."
         }
-        @for problem in problems(topic) { (notice(Mood::Doubtful, format!("It has {problem}."))) }
+        @for problem in problems(topic) { (notice(Tone::Doubtful, format!("It has {problem}."))) }
         @if topic.retention_ms >= 0 {
             p { "Its records keep their timestamps, so retention at once deletes any that are older than " (age_in_words(topic.retention_ms)) "." }
         }
-        @if topic.was_mirrored { (notice(Mood::Doubtful, "It was a mirrored topic, and comes back as an ordinary one.")) }
+        @if topic.was_mirrored { (notice(Tone::Doubtful, "It was a mirrored topic, and comes back as an ordinary one.")) }
     };
     let command = Command::new("coreline topic undelete").argument(&name).flag("id", &id);
     let wanted = name.clone();

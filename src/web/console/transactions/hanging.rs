@@ -5,7 +5,7 @@ use super::held_back;
 use crate::answer::Refusal;
 use crate::app::{App, Work};
 use crate::console::actions::is_offered;
-use crate::console::page_elements::{Mood, address, moment, notice, number};
+use crate::console::page_elements::{Tone, address, moment, notice, number};
 use crate::console::{Page, Tab};
 use crate::request::{Asked, Params};
 use coreline_client::groups::TopicPartition;
@@ -113,7 +113,7 @@ fn form(query: &Params, minutes: i64) -> Html {
 fn show(found: &Found, query: &Params, may_abort: bool) -> Html {
     html! {
         @if found.open.is_empty() {
-            (notice(if found.next.is_none() { Mood::Good } else { Mood::Plain }, "No hanging transactions found."))
+            (notice(if found.next.is_none() { Tone::Good } else { Tone::Plain }, "No hanging transactions found."))
         } @else {
             div.scroll {
                 table {

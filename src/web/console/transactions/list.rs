@@ -1,9 +1,9 @@
 //! All transactional ids, the oldest open transactions first.
 
-use super::{REFRESH, age, is_open, mood_of};
+use super::{REFRESH, age, is_open, tone_of};
 use crate::answer::Refusal;
 use crate::app::{App, Work};
-use crate::console::page_elements::{Mood, address, badge, filter, moment, notice, pager, rows_of_page};
+use crate::console::page_elements::{Tone, address, badge, filter, moment, notice, pager, rows_of_page};
 use crate::console::{Page, Tab};
 use crate::request::{Asked, Params};
 use coreline_client::transactions::{Description, Listed, Transactions};
@@ -21,7 +21,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     let wanted = asked.query().get("q").unwrap_or_default().to_owned();
     let (found, silent) = app.on_thread(asked.user.asker(), move |work| ask(work, &wanted)).await?;
     let content = html! {
-        @for (broker, why) in &silent { (notice(Mood::Doubtful, format!("The ids of broker {broker} are missing: {why}"))) }
+        @for (broker, why) in &silent { (notice(Tone::Doubtful, format!("The ids of broker {broker} are missing: {why}"))) }
         (list(&found, asked.query(), now_ms()))
     };
     let title = "Transactions".to_owned();
@@ -67,11 +67,11 @@ fn row(one: &Listed, described: Option<&Description>, now_ms: i64) -> Html {
     let started = described.filter(|described| is_open(&described.state));
     let started = started.and_then(|described| Some((described.started_ms?, described.timeout_ms)));
     let age_ms = started.map(|(started_ms, _)| now_ms.saturating_sub(started_ms));
-    let mood = started.zip(age_ms).map_or(Mood::Plain, |((_, timeout_ms), age_ms)| mood_of(age_ms, timeout_ms));
+    let tone = started.zip(age_ms).map_or(Tone::Plain, |((_, timeout_ms), age_ms)| tone_of(age_ms, timeout_ms));
     html! {
         tr {
             td { a href=(address(&["console", "transactions", "one"], &[("id", &one.id)])) { (one.id) } }
-            td { (badge(mood, &one.state)) }
+            td { (badge(tone, &one.state)) }
             td { @if let Some(age_ms) = age_ms { (age(age_ms)) } }
             td { @if let Some((started_ms, _)) = started { (moment(started_ms)) } }
             td.number { (one.producer_id) }

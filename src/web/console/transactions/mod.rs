@@ -13,7 +13,7 @@ mod list;
 mod one;
 
 use super::Page;
-use super::page_elements::{self, Mood};
+use super::page_elements::{self, Tone};
 use crate::answer::{Answer, Refusal};
 use crate::app::{App, Work};
 use crate::request::Asked;
@@ -49,8 +49,8 @@ fn is_open(state: &str) -> bool {
 }
 
 /// Returns how an open transaction looks. Its coordinator aborts it after its timeout: if it has not, something is wrong.
-fn mood_of(age_ms: i64, timeout_ms: i32) -> Mood {
-    if age_ms > i64::from(timeout_ms) { Mood::Bad } else { Mood::Plain }
+fn tone_of(age_ms: i64, timeout_ms: i32) -> Tone {
+    if age_ms > i64::from(timeout_ms) { Tone::Bad } else { Tone::Plain }
 }
 
 /// Says roughly how many milliseconds something has lasted.

@@ -1,10 +1,10 @@
 //! One transactional id: its producer, and the partitions of its open transaction.
 
-use super::{REFRESH, age, held_back, is_open, mood_of};
+use super::{REFRESH, age, held_back, is_open, tone_of};
 use crate::answer::Refusal;
 use crate::app::{App, Work};
 use crate::console::actions::is_offered;
-use crate::console::page_elements::{Mood, address, badge, facts, moment, number, pager, rows_of_page};
+use crate::console::page_elements::{Tone, address, badge, facts, moment, number, pager, rows_of_page};
 use crate::console::{Page, Tab};
 use crate::request::{Asked, Params};
 use coreline_client::groups::TopicPartition;
@@ -45,10 +45,10 @@ fn describe(
 ) -> Html {
     let started_ms = found.started_ms.filter(|_| is_open(&found.state));
     let age_ms = started_ms.map(|started_ms| now_ms.saturating_sub(started_ms));
-    let mood = age_ms.map_or(Mood::Plain, |age_ms| mood_of(age_ms, found.timeout_ms));
+    let tone = age_ms.map_or(Tone::Plain, |age_ms| tone_of(age_ms, found.timeout_ms));
     html! {
         (facts([
-            ("State", badge(mood, &found.state)),
+            ("State", badge(tone, &found.state)),
             ("Open", html! {
                 @if let Some((started_ms, age_ms)) = started_ms.zip(age_ms) {
                     "for " (age(age_ms)) ", since " (moment(started_ms))
