@@ -2,6 +2,7 @@
 
 use super::groups::TopicPartition;
 use coreline_connection::Topic;
+use coreline_formats::cold::Gather;
 use std::collections::BTreeSet;
 
 /// With `coreline.core.port`, the broker ids of the cores of one node differ by multiples of this.
@@ -85,7 +86,7 @@ fn any_of(brokers: &[i32]) -> String {
 /// Returns true if brokers with these ids and hosts could hold more than one replica of a partition: they are not just the
 /// cores of one node.
 pub fn can_replicate<'a>(brokers: impl Iterator<Item = (i32, &'a str)>) -> bool {
-    brokers.map(|(id, host)| (id % CORE_ID_STEP, host)).collect::<BTreeSet<_>>().len() > 1
+    brokers.map(|(id, host)| (id % CORE_ID_STEP, host)).gather::<BTreeSet<_>>().len() > 1
 }
 
 /// What to do about topics with a single replica.

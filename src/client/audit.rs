@@ -4,6 +4,7 @@ use super::ClusterAccess;
 use super::leaders::{Leaders, trouble};
 use super::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader, Start};
 use coreline_connection::OffsetSpec;
+use coreline_formats::cold::Order;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::topic_name::AUDIT_TOPIC;
 use coreline_formats::{Error, failure};
@@ -184,7 +185,7 @@ pub fn search(
         }
     }
     // Nodes write independently, and merged repeats come late.
-    found.events.make_contiguous().sort_by_key(|event| event.time_ms);
+    found.events.make_contiguous().order_by_key(|event| event.time_ms);
     Ok(found)
 }
 

@@ -5,6 +5,7 @@ use super::in_words::{bytes, counted};
 use super::{Admin, ClusterAccess, check_coreline};
 use coreline_connection::{Client, host_port};
 use coreline_formats::Error;
+use coreline_formats::cold::Order;
 use coreline_formats::protocol::balance::{
     Action, AlterBalanceRequest, DescribeBalanceRequest, DescribeBalanceResponse, MoveRow, Moves, Scope,
 };
@@ -23,7 +24,7 @@ impl Balancer {
     /// knows which partitions have just moved.
     pub fn connect(access: &ClusterAccess) -> Result<Self, Error> {
         let mut all = Admin::new(&mut Client::connect(&access.servers, &access.options)?).describe_brokers()?.brokers;
-        all.sort_by_key(|broker| (broker.is_fenced, broker.broker_id.0));
+        all.order_by_key(|broker| (broker.is_fenced, broker.broker_id.0));
         let nodes =
             all.iter().map(|b| NodeClient::new(b.broker_id.0, host_port(&b.host, b.port), access.options.clone()));
         Ok(Self { brokers: nodes.collect() })

@@ -5,6 +5,7 @@ use super::leaders::Leaders;
 use super::{RETRY, check_code, check_with_reason, error_reason};
 use coreline_connection::{Cause, Client, ClientResult, Cluster, ConnectOptions, CoordinatorKind, host_port, retry};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use kafka_protocol::protocol::Request;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -59,7 +60,7 @@ impl CoordinatorClients {
 
     /// Returns the `host:port` of each broker, by node id.
     pub(crate) fn brokers(&mut self) -> Result<BTreeMap<i32, String>, Error> {
-        Ok(self.metadata(Some(&[]))?.nodes.into_iter().map(|n| (n.id, n.address)).collect())
+        Ok(self.metadata(Some(&[]))?.nodes.into_iter().map(|n| (n.id, n.address)).gather())
     }
 
     /// Finds the coordinator of a group id or transactional id. Returns its `host:port` and node id.

@@ -7,6 +7,7 @@ use super::status::Broker;
 use super::traffic::Sample;
 use coreline_cluster::controller::topic_cores::MAX_CORES;
 use coreline_connection::ConnectOptions;
+use coreline_formats::cold::Order;
 use coreline_formats::protocol::describe_traffic::TopicPeak;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -66,7 +67,7 @@ impl CoreAdvice {
             (is_tight || is_loose).then_some(Advice { peak, recommended })
         });
         let mut all: Vec<Advice> = advised.collect();
-        all.sort_by(|a, b| b.widens().cmp(&a.widens()).then(b.peak.load.total_cmp(&a.peak.load)));
+        all.order_by(|a, b| b.widens().cmp(&a.widens()).then(b.peak.load.total_cmp(&a.peak.load)));
         Self(all)
     }
 

@@ -2,6 +2,7 @@
 
 use super::{Admin, ClusterAccess};
 use coreline_connection::{Client, ClientError, ConnectOptions, host_port};
+use coreline_formats::cold::Order;
 use coreline_formats::protocol::describe_health::{DescribeHealthRequest, ProblemRow, WARNING};
 use coreline_formats::protocol::describe_node::DescribeNodeRequest;
 use coreline_formats::{Error, failure};
@@ -86,7 +87,7 @@ pub fn brokers(access: &ClusterAccess, only: &[i32]) -> Result<Vec<NodeClient>, 
         ..NodeClient::new(broker.broker_id.0, host_port(&broker.host, broker.port), access.options.clone())
     };
     let mut nodes: Vec<NodeClient> = all.iter().filter(|broker| !is_core(broker, &all)).map(node).collect();
-    nodes.sort_by_key(|node| node.id);
+    nodes.order_by_key(|node| node.id);
     if let Some(unknown) = only.iter().find(|id| nodes.iter().all(|node| node.id != **id)) {
         let known: Vec<String> = nodes.iter().map(|node| node.id.to_string()).collect();
         return Err(failure!(

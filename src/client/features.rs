@@ -6,6 +6,7 @@ use super::topic_changes::Mode;
 use super::{Admin, check_code, str_bytes};
 use coreline_cluster::controller::features::METADATA_VERSION;
 use coreline_connection::ClientResult;
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
@@ -27,7 +28,7 @@ pub fn levels_of_release(release: &str, upgrade_type: i8) -> Result<BTreeMap<Str
     // As in Kafka, an upgrade leaves out features that the release does not turn on.
     let others = levels(metadata).filter(|(_, level)| upgrade_type != UPGRADE || *level > 0);
     let all = std::iter::once((METADATA_VERSION, metadata)).chain(others);
-    Ok(all.map(|(name, level)| (name.to_owned(), level)).collect())
+    Ok(all.map(|(name, level)| (name.to_owned(), level)).gather())
 }
 
 /// Removes the levels of features that a cluster does not have: a single node has no `kraft.version`, and an older cluster would

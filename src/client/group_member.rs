@@ -4,6 +4,7 @@ use super::error_reason;
 use super::groups::{Groups, TopicPartition};
 use coreline_connection::{Assignment, Commit, Member, Membership, classic_assignment, commit_errors, subscription};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::OffsetCommitResponse;
 use kafka_protocol::protocol::Request;
@@ -73,7 +74,7 @@ impl GroupMember {
     /// Returns the committed offsets of the group.
     pub fn committed(&mut self) -> Result<BTreeMap<TopicPartition, i64>, Error> {
         let all = self.groups.offsets(self.member.group())?;
-        Ok(all.into_iter().map(|(partition, committed)| (partition, committed.offset)).collect())
+        Ok(all.into_iter().map(|(partition, committed)| (partition, committed.offset)).gather())
     }
 
     /// Commits the positions of partitions.

@@ -23,6 +23,7 @@ use committed::committed_offsets;
 use coreline_connection::{
     Client, ClientResult, Cluster, Commit, ConnectOptions, CoordinatorKind, OffsetSpec, commit_errors, commit_request,
 };
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::usage::{self, UsageRequest};
 use coreline_formats::{Error, failure};
@@ -272,7 +273,7 @@ impl Groups {
             .topics
             .iter()
             .flat_map(|t| t.partitions.iter().map(|p| ((t.name.0.to_string(), p.partition_index), p.error_code)));
-        Ok((response.error_code, codes.collect()))
+        Ok((response.error_code, codes.gather()))
     }
 
     /// Returns the number of partitions of a topic; `None` if the topic does not exist.
@@ -306,7 +307,7 @@ impl Groups {
         spec: OffsetSpec,
         read_committed: bool,
     ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
-        let topics: BTreeSet<&str> = partitions.iter().map(|(topic, _)| topic.as_str()).collect();
+        let topics: BTreeSet<&str> = partitions.iter().map(|(topic, _)| topic.as_str()).gather();
         let (topics, mut cluster) = (topics.into_iter().collect::<Vec<_>>(), Cluster::default());
         for some in topics.chunks(PARTITIONS_MAX) {
             let found = self.cluster.metadata(Some(some))?;

@@ -5,6 +5,7 @@ use super::groups::share::age_in_words;
 use super::in_words::{counted, printable};
 use super::{check_with_reason, error_reason};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::protocol::usage::{GROUPS, ITEMS_MAX, RETENTION_WARNED, UsageRequest, UsageResponse, VERSION};
 pub use coreline_formats::protocol::usage::{Lag, PartitionLag, Trend};
 use serde_json::{Value, json};
@@ -39,7 +40,8 @@ pub fn of_all_groups(brokers: &mut [NodeClient], topics: &[String]) -> (GroupLag
             }
         }
     };
-    let (mut found, mut failures, wanted) = (GroupLags::new(), BTreeSet::new(), BTreeSet::from_iter(topics));
+    let (mut found, mut failures) = (GroupLags::new(), BTreeSet::new());
+    let wanted: BTreeSet<&String> = topics.iter().gather();
     for lags in on_each(brokers, pages) {
         let (lags, failure) = lags.unwrap_or_else(|why| (Vec::new(), Some(why.into_message())));
         failures.extend(failure);

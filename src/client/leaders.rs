@@ -5,6 +5,7 @@ use super::groups::TopicPartition;
 use super::in_words::not_hosted;
 use super::{Admin, RETRY, error_reason};
 use coreline_connection::{Cause, Client, ClientError, ClientResult, Cluster, ConnectOptions, retry};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::{Error, failure};
 use kafka_protocol::messages::ApiVersionsResponse;
@@ -81,7 +82,8 @@ impl Leaders {
             Some(client) => client,
             None => {
                 // The brokers of the command line may be gone for good while others have joined.
-                let known = BTreeSet::from_iter(self.cluster.nodes.iter().map(|node| &node.address).chain(&self.asked));
+                let known: BTreeSet<&String> =
+                    self.cluster.nodes.iter().map(|node| &node.address).chain(&self.asked).gather();
                 let servers: Vec<&str> = std::iter::once(&self.servers).chain(known).map(String::as_str).collect();
                 Client::connect(&servers.join(","), &self.options)?
             }

@@ -2,6 +2,7 @@
 
 use super::groups::{Groups, TopicPartition};
 use coreline_connection::OffsetSpec;
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -82,9 +83,9 @@ pub fn committed(groups: &mut Groups, group: &str) -> Result<Offsets, Error> {
             .share_offsets(group)?
             .into_iter()
             .filter_map(|(at, progress)| Some((at, progress.start?)))
-            .collect());
+            .gather());
     }
-    Ok(groups.offsets(group)?.into_iter().map(|(partition, committed)| (partition, committed.offset)).collect())
+    Ok(groups.offsets(group)?.into_iter().map(|(partition, committed)| (partition, committed.offset)).gather())
 }
 
 /// Computes new offsets for `partitions`. `committed` are the offsets that the group has now.
@@ -108,7 +109,7 @@ pub fn plan(
             offsets.extend(known.into_iter().filter_map(|p| committed.get(&p).map(|offset| (p, *offset))));
             Ok(without_limits(offsets))
         }
-        Target::Offset(offset) => within_logs(groups, &partitions.iter().map(|p| (p.clone(), offset)).collect()),
+        Target::Offset(offset) => within_logs(groups, &partitions.iter().map(|p| (p.clone(), offset)).gather()),
         Target::Time(ms) => by_time(groups, partitions, ms),
         Target::Shift(by) => within_logs(groups, &shifted(partitions, committed, by)?),
     };
@@ -133,7 +134,7 @@ fn shifted(partitions: &[TopicPartition], committed: &Offsets, by: i64) -> Resul
         })?;
         Ok((partition.clone(), now.saturating_add(by)))
     };
-    partitions.iter().map(one).collect()
+    partitions.iter().map(one).try_gather()
 }
 
 /// Limits offsets to the range of each log.

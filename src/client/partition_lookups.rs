@@ -6,6 +6,7 @@ use super::{Admin, grouped};
 use coreline_config::tiering::REMOTE_SIZE_TAG;
 use coreline_connection::{Client, ClientResult, OffsetSpec};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use std::collections::BTreeMap;
 
 /// What leaders have told of partitions.
@@ -20,12 +21,12 @@ pub struct Lookup<T> {
 impl<T> Lookup<T> {
     /// Returns the values, unless a partition has an error.
     pub fn all(self) -> Result<BTreeMap<TopicPartition, T>, Error> {
-        self.partitions.into_iter().map(|(at, value)| Ok((at, value?))).collect()
+        self.partitions.into_iter().map(|(at, value)| Ok((at, value?))).try_gather()
     }
 
     /// Returns the values of the partitions that have no error.
     pub fn known(self) -> BTreeMap<TopicPartition, T> {
-        self.partitions.into_iter().filter_map(|(at, value)| Some((at, value.ok()?))).collect()
+        self.partitions.into_iter().filter_map(|(at, value)| Some((at, value.ok()?))).gather()
     }
 }
 

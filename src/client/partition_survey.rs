@@ -20,6 +20,7 @@ use super::status::Tell;
 use super::{Admin, RETRY, grouped, refused_with_reason};
 use coreline_connection::{Client, OffsetSpec, Topic};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -97,7 +98,7 @@ impl Survey {
         let mut retriable = survey.ask_leaders(brokers, all, tell)?;
         for round in 0..RETRIES {
             let unconfirmed = survey.missing.keys().filter(|_| round == 0 && !is_consistent);
-            let names: BTreeSet<&str> = retriable.iter().chain(unconfirmed).map(|(name, _)| name.as_str()).collect();
+            let names: BTreeSet<&str> = retriable.iter().chain(unconfirmed).map(|(name, _)| name.as_str()).gather();
             if names.is_empty() {
                 break;
             }

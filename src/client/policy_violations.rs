@@ -10,6 +10,7 @@ use coreline_config::Source;
 use coreline_config::policy::{self, Policy, Settings, Shape};
 use coreline_connection::{Client, ConnectOptions, Topic};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use serde_json::{Value, json};
@@ -76,7 +77,7 @@ impl PolicyViolations {
 
     fn check(&mut self, policies: &[Policy], (name, topic): (&str, &Topic), (own, defaults): &(Settings, Settings)) {
         // Partitions can differ in their number of replicas.
-        for replicas in topic.replicas.iter().map(Vec::len).collect::<BTreeSet<_>>() {
+        for replicas in topic.replicas.iter().map(Vec::len).gather::<BTreeSet<_>>() {
             let shape = Shape { name, partitions: topic.replicas.len(), replicas, settings: own };
             for sentence in policies.iter().flat_map(|policy| policy.violations_of(shape, defaults)) {
                 self.topics.entry(name.to_owned()).or_default().insert(sentence);

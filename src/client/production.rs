@@ -11,6 +11,7 @@ use coreline_cluster::controller::object_store::production_of;
 use coreline_config::{AUTHORIZER_KEY, Source, backup, deletion, racks, tiering};
 use coreline_connection::Client;
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_security::{certificate_expiry, keyring};
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
 use serde_json::{Value, json};
@@ -98,7 +99,7 @@ impl Settings {
             mapped.unwrap_or_else(|| "PLAINTEXT".to_owned())
         };
         let own = items("listeners").filter_map(|item| Some(item.split_once("://")?.0.to_owned()));
-        own.chain(items("controller.listener.names")).map(|name| (name.clone(), protocol(&name))).collect()
+        own.chain(items("controller.listener.names")).map(|name| (name.clone(), protocol(&name))).gather()
     }
 }
 
@@ -341,7 +342,8 @@ impl Checklist {
     fn check(status: &Status, facts: &Facts) -> Self {
         let mut points = vec![("health", health(status, facts)), ("nodes", nodes(status))];
         // With 2 racks, the operator must choose between writes and records for the time when one is lost.
-        if status.brokers.iter().filter_map(|broker| broker.rack.as_ref()).collect::<BTreeSet<_>>().len() >= COPIES {
+        if status.brokers.iter().filter_map(|broker| broker.rack.as_deref()).gather::<BTreeSet<&str>>().len() >= COPIES
+        {
             points.push(("racks", facts.require(&[IN_TWO_RACKS])));
         }
         // Without the settings of any broker, these would all pass.

@@ -8,6 +8,7 @@ use coreline_cluster::controller::NamedAddress;
 use coreline_config::Endpoint;
 use coreline_connection::{Client, ConnectOptions, host_port};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use kafka_protocol::messages::add_raft_voter_request::Listener;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::describe_quorum_response::{Node, ReplicaState};
@@ -89,7 +90,7 @@ impl Quorum {
             high_watermark: partition.high_watermark,
             voters: partition.current_voters.iter().map(replica).collect(),
             observers: partition.observers.iter().map(replica).collect(),
-            listeners: response.nodes.iter().map(|node| (node.node_id.0, listeners(node))).collect(),
+            listeners: response.nodes.iter().map(|node| (node.node_id.0, listeners(node))).gather(),
         })
     }
 

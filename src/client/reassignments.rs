@@ -17,6 +17,7 @@ use super::groups::TopicPartition;
 use super::{Admin, check_code, error_message, topic_name};
 use coreline_connection::{ClientResult, Topic};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::{
@@ -94,7 +95,7 @@ impl Admin<'_> {
         let partitions = |(name, topic): (String, Topic)| {
             (0..).zip(topic.replicas).map(move |(index, ids)| ((name.clone(), index), ids))
         };
-        Ok(wanted.flat_map(partitions).collect())
+        Ok(wanted.flat_map(partitions).gather())
     }
 }
 

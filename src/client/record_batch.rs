@@ -2,6 +2,7 @@
 
 use super::error_reason;
 use coreline_connection::{NewRecord, ProduceRefusal, ProducerSequence};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -73,7 +74,7 @@ pub(crate) fn divide(refusal: &ProduceRefusal, count: usize) -> Vec<Part> {
     if refusal.records.is_empty() {
         return vec![Part::Refused(0..count, whole())];
     }
-    let faulty: BTreeMap<usize, &String> = refusal.records.iter().map(|(index, why)| (*index, why)).collect();
+    let faulty: BTreeMap<usize, &String> = refusal.records.iter().map(|(index, why)| (*index, why)).gather();
     let (mut parts, mut next) = (Vec::new(), 0);
     for (index, why) in faulty {
         if next < index {

@@ -7,6 +7,7 @@ use super::leaders::{Leaders, Topics, trouble};
 use super::{Outage, RETRY, error_reason};
 use clap::ValueEnum;
 use coreline_connection::{Client, FetchLimits, FetchedBatches, Marks, OffsetSpec, Positions};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::{Error, failure};
 use std::collections::{BTreeMap, BTreeSet};
@@ -114,8 +115,8 @@ impl Reader {
 
     /// Reads these partitions from now on, from `start`.
     pub fn assign(&mut self, partitions: Vec<TopicPartition>, start: Start) {
-        self.positions = partitions.into_iter().map(|partition| (partition, 0)).collect();
-        self.waiting = self.positions.keys().cloned().collect();
+        self.positions = partitions.into_iter().map(|partition| (partition, 0)).gather();
+        self.waiting = self.positions.keys().cloned().gather();
         self.committed.clear();
         self.begun.clear();
         self.ends.clear();
@@ -200,7 +201,7 @@ impl Reader {
     /// Returns the committed offsets of partitions, as far as their logs still have them.
     fn committed_in(&mut self, partitions: &[TopicPartition]) -> Result<Offsets, Error> {
         let known = |partition: &TopicPartition| Some((partition.clone(), *self.committed.get(partition)?));
-        let mut committed: Offsets = partitions.iter().filter_map(known).collect();
+        let mut committed: Offsets = partitions.iter().filter_map(known).gather();
         if committed.is_empty() {
             return Ok(committed);
         }
@@ -279,7 +280,7 @@ impl Reader {
     /// Requests the metadata again, after trouble with a leader. Leaves out a topic that was deleted, and fails if no
     /// other is left.
     fn refresh(&mut self) -> Result<(), Error> {
-        let names: BTreeSet<&str> = self.positions.keys().map(|(topic, _)| topic.as_str()).collect();
+        let names: BTreeSet<&str> = self.positions.keys().map(|(topic, _)| topic.as_str()).gather();
         let names: Vec<&str> = names.into_iter().collect();
         // If the request fails, the next fetch shows whether the trouble has passed.
         let Ok(cluster) = self.leaders.refresh(Some(&names)) else { return Ok(()) };

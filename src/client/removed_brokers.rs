@@ -2,6 +2,7 @@
 //! then.
 
 use coreline_connection::Client;
+use coreline_formats::cold::Gather;
 use coreline_formats::protocol::describe_node::DescribeNodeRequest;
 use std::collections::BTreeSet;
 
@@ -18,7 +19,7 @@ impl RemovedBrokers {
     /// nothing.
     pub fn ask(client: &mut Client) -> Self {
         let answer = client.call_version(&DescribeNodeRequest, 0);
-        Self(answer.map(|answer| answer.removed_brokers.into_iter().collect()).unwrap_or_default())
+        Self(answer.map(|answer| answer.removed_brokers.into_iter().gather()).unwrap_or_default())
     }
 
     /// Explains why a partition with these replicas has no leader, if all their brokers were removed.

@@ -5,6 +5,7 @@ use super::{Admin, check_code, str_bytes};
 use coreline_config::{Source, in_effect, resource_type};
 use coreline_connection::ClientResult;
 use coreline_formats::Error;
+use coreline_formats::cold::{Gather, Order};
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{
@@ -89,7 +90,7 @@ impl Admin<'_> {
     pub fn settings(&mut self, kind: Kind, name: &str) -> Result<Vec<Setting>, Error> {
         let mut found = self.describe_resource(kind, name)?;
         check_code(found.error_code, found.error_message.as_ref())?;
-        found.configs.sort_by(|a, b| a.name.cmp(&b.name));
+        found.configs.order_by(|a, b| a.name.cmp(&b.name));
         Ok(found.configs)
     }
 
@@ -121,7 +122,7 @@ impl Admin<'_> {
     /// Returns the names of all resources of a type that have settings.
     pub fn configured(&mut self, kind: Kind) -> Result<BTreeSet<String>, Error> {
         let request = ListConfigResourcesRequest::default().with_resource_types(vec![kind.wire()]);
-        Ok(self.client.call(&request)?.config_resources.iter().map(|r| r.resource_name.to_string()).collect())
+        Ok(self.client.call(&request)?.config_resources.iter().map(|r| r.resource_name.to_string()).gather())
     }
 
     /// Changes the settings of several resources. Returns the result of each.

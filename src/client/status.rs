@@ -17,6 +17,7 @@ use crate::each_node::{NodeClient, describe_health};
 use crate::lateness::{self, GroupLags, Lag, retention_warnings};
 use coreline_config::Endpoint;
 use coreline_connection::{Client, ConnectOptions, Node};
+use coreline_formats::cold::Order;
 use coreline_formats::protocol::describe_health::{ProblemRow, SLOW_DISK, STUCK, WARNING};
 use coreline_formats::protocol::describe_node::DescribeNodeRequest;
 use coreline_formats::protocol::describe_racks::DescribeRacksRequest;
@@ -196,7 +197,7 @@ impl Status {
             // While all brokers are fenced, the metadata name them all the same.
             let active = cluster.nodes.iter().filter(|node| !brokers.iter().any(|fenced| fenced.id == node.id));
             brokers.extend(active.map(|node| broker(node, options, &missing)).collect::<Vec<_>>());
-            brokers.sort_by_key(|broker| broker.id);
+            brokers.order_by_key(|broker| broker.id);
             add_racks(&mut brokers, &described);
         }
         let settings = DifferingDefaults::gather(&brokers, options);
@@ -212,7 +213,7 @@ impl Status {
         let groups = lagging_groups((servers, options), (&ends, &measured), sees_group, tell);
         let mut overtaken: Vec<Lag> =
             measured.into_values().flatten().filter(|lag| !retention_warnings(lag).is_empty()).collect();
-        overtaken.sort_by(|a, b| b.expired.cmp(&a.expired).then(b.retention_used.total_cmp(&a.retention_used)));
+        overtaken.order_by(|a, b| b.expired.cmp(&a.expired).then(b.retention_used.total_cmp(&a.retention_used)));
         let eligible = eligible_replicas(&mut client, &topics);
         let is_any_missing = ends.values().any(Result::is_err);
         let removed = if is_any_missing { RemovedBrokers::ask(&mut client) } else { RemovedBrokers::default() };
@@ -412,7 +413,7 @@ fn lagging_groups(
         }
     }
     let seconds = |group: &LaggingGroup| group.lateness.as_ref().map_or(0, |lag| lag.age_ms / 1000);
-    lagging.sort_by(|a, b| (seconds(b), b.lag).cmp(&(seconds(a), a.lag)).then_with(|| a.name.cmp(&b.name)));
+    lagging.order_by(|a, b| (seconds(b), b.lag).cmp(&(seconds(a), a.lag)).then_with(|| a.name.cmp(&b.name)));
     Ok((all.len(), lagging))
 }
 

@@ -5,6 +5,7 @@ use super::nodes::Allowed;
 use super::{Admin, topic_name};
 use coreline_connection::{Client, ClientResult, metadata_request};
 use coreline_formats::Error;
+use coreline_formats::cold::Order;
 use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use kafka_protocol::messages::describe_topic_partitions_response::{
     DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
@@ -108,7 +109,7 @@ fn by_metadata(client: &mut Client, names: &[String]) -> Result<Vec<DescribeTopi
             .with_partitions(t.partitions.into_iter().map(partition).collect())
     };
     let mut found: Vec<_> = Admin::new(client).describe_metadata(Some(names))?.topics.into_iter().map(topic).collect();
-    found.sort_by(|a, b| a.name.cmp(&b.name));
+    found.order_by(|a, b| a.name.cmp(&b.name));
     Ok(found)
 }
 

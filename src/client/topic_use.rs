@@ -8,6 +8,7 @@ use super::leaders::Leaders;
 use super::topic_volumes::{Volume, measure};
 use super::{ClusterAccess, now_ms};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::usage::{CLIENTS, CLIENTS_MAX, ITEMS_MAX, TOPICS, TopicUse, UsageRequest};
 pub use coreline_formats::protocol::usage::{TopicClient, UseTimes};
@@ -62,7 +63,7 @@ impl Uses {
     /// Removes the brokers that fail, so that nobody waits for them again.
     fn ask(brokers: &mut Vec<NodeClient>, names: &[String], with_clients: bool) -> Self {
         let mut uses =
-            Self { topics: names.iter().map(|name| (name.clone(), Use::default())).collect(), ..Self::default() };
+            Self { topics: names.iter().map(|name| (name.clone(), Use::default())).gather(), ..Self::default() };
         let responses = on_each(brokers, |node| ask_broker(node, names, with_clients));
         let mut have_told = responses.iter().map(Result::is_ok);
         brokers.retain(|_| have_told.next() == Some(true));

@@ -4,6 +4,7 @@ use super::groups::TopicPartition;
 use super::leaders::Leaders;
 use coreline_connection::OffsetSpec;
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use std::collections::BTreeMap;
 
 /// The data of a topic. A figure is `None` unless it is known for all partitions.
@@ -40,5 +41,5 @@ pub fn measure(leaders: &mut Leaders, topics: &[&str], with_sizes: bool) -> Resu
         };
         (topic.0.clone(), volume)
     });
-    Ok(volumes.collect())
+    Ok(volumes.gather())
 }

@@ -4,6 +4,7 @@ use super::coordinators::{CoordinatorClients, Silent};
 use super::groups::TopicPartition;
 use super::{check_code, error_name, grouped, str_bytes, topic_name};
 use coreline_connection::{Cluster, ConnectOptions, CoordinatorKind, retry};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::{Error, failure};
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
@@ -117,7 +118,7 @@ fn description(coordinator: i32, state: &TransactionState) -> Description {
         state: state.transaction_state.to_string(),
         timeout_ms: state.transaction_timeout_ms,
         started_ms: (state.transaction_start_time_ms >= 0).then_some(state.transaction_start_time_ms),
-        partitions: topics.flat_map(|t| t.partitions.iter().map(|p| (t.topic.0.to_string(), *p))).collect(),
+        partitions: topics.flat_map(|t| t.partitions.iter().map(|p| (t.topic.0.to_string(), *p))).gather(),
     }
 }
 
@@ -307,7 +308,7 @@ impl Transactions {
         match broker {
             Some(broker) => drop(by_node.insert(broker, partitions.iter().collect())),
             None => {
-                let topics: BTreeSet<&str> = partitions.iter().map(|(topic, _)| topic.as_str()).collect();
+                let topics: BTreeSet<&str> = partitions.iter().map(|(topic, _)| topic.as_str()).gather();
                 let leaders = self.replicas(Some(&topics.into_iter().collect::<Vec<_>>()))?;
                 for partition in partitions {
                     let unknown = || refused_by_name(ErrorCode::UnknownTopicOrPartition.code());
@@ -396,11 +397,11 @@ impl Transactions {
         if open.is_empty() {
             return Ok(open);
         }
-        let producer_ids = open.iter().map(|(_, p)| p.id).collect::<BTreeSet<_>>().into_iter().collect();
+        let producer_ids = open.iter().map(|(_, p)| p.id).gather::<BTreeSet<_>>().into_iter().collect();
         let listed = self.list(&Filter { producer_ids, ..Filter::default() })?;
         let mut described = self.describe_listed(&listed)?;
         let known = listed.iter().filter_map(|one| Some((one.producer_id, described.remove(&one.id)?)));
-        Ok(without_coordinator(open, &known.collect()))
+        Ok(without_coordinator(open, &known.gather()))
     }
 }
 

@@ -5,6 +5,7 @@ use super::frames::{CLIENT_ID, decode_response};
 use super::route::Route;
 use super::security::Security;
 use super::socket::Socket;
+use coreline_formats::cold::Order;
 use coreline_formats::protocol::client_frame::encode_request;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, TransactionalId};
@@ -147,7 +148,7 @@ impl Client {
     /// Returns the APIs that the broker supports, in the order of their keys: key, lowest and highest version.
     pub fn supported_versions(&self) -> Vec<(i16, i16, i16)> {
         let mut supported: Vec<_> = self.versions.iter().map(|(key, (min, max))| (*key, *min, *max)).collect();
-        supported.sort_unstable();
+        supported.order();
         supported
     }
 

@@ -2,11 +2,13 @@
 //! The caller keeps its positions.
 
 use super::{Client, ClientResult, topic_name};
+use coreline_formats::cold::Gather;
 use coreline_formats::log::fetched_batches::FetchedBatches;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse};
 use std::collections::BTreeMap;
+use std::iter::once;
 use std::time::Duration;
 
 /// The last version of Fetch that identifies topics by name, not by id. Older brokers get the highest version that they support.
@@ -141,8 +143,8 @@ impl Client {
         partitions: &[i32],
         spec: OffsetSpec,
     ) -> ClientResult<BTreeMap<i32, Result<i64, i16>>> {
-        let found = self.list_offsets_of(&BTreeMap::from([(topic, partitions.to_vec())]), spec)?;
-        Ok(found.into_iter().map(|((_, partition), offset)| (partition, offset)).collect())
+        let found = self.list_offsets_of(&once((topic, partitions.to_vec())).gather::<BTreeMap<_, _>>(), spec)?;
+        Ok(found.into_iter().map(|((_, partition), offset)| (partition, offset)).gather())
     }
 
     /// Looks up offsets like [`list_offsets`](Self::list_offsets), in several topics with one request.

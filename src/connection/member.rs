@@ -8,6 +8,7 @@
 
 use super::{Commit, commit_request, group_id, topic_name};
 use bytes::Bytes;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::consumer_protocol::{
     assigned_partitions, encode_assignment, range_of, subscription_topics,
@@ -37,11 +38,7 @@ pub type Assignment = BTreeMap<String, Vec<i32>>;
 /// Decodes the assignment of a member of a classic group; empty if the bytes, which any client may have written, are not a
 /// ConsumerProtocolAssignment.
 pub fn classic_assignment(bytes: &[u8]) -> Assignment {
-    assigned_partitions(bytes)
-        .into_iter()
-        .flatten()
-        .map(|(topic, partitions)| (topic.to_string(), partitions))
-        .collect()
+    assigned_partitions(bytes).into_iter().flatten().map(|(topic, partitions)| (topic.to_string(), partitions)).gather()
 }
 
 /// The state of a member after a response.

@@ -1,6 +1,7 @@
 //! Metadata of a cluster: its brokers, topics and partition leaders.
 
 use super::{Client, ClientResult};
+use coreline_formats::cold::Gather;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{BrokerId, MetadataRequest, TopicName};
@@ -112,7 +113,7 @@ impl Client {
         let response = self.call(&metadata_request(topics, create))?;
         let nodes =
             response.brokers.iter().map(|b| Node { id: b.node_id.0, address: host_port(&b.host, b.port) }).collect();
-        let topics = response.topics.iter().map(topic).collect();
+        let topics = response.topics.iter().map(topic).gather();
         Ok(Cluster { id: response.cluster_id.as_ref().map(ToString::to_string), nodes, topics })
     }
 }

@@ -5,6 +5,7 @@
 
 use crate::fetch::{FETCH_VERSION, FetchLimits, Positions, fetch_request, fetched};
 use crate::{Client, ClientResult, FetchedBatch, FetchedBatches};
+use coreline_formats::cold::Gather;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use std::collections::BTreeMap;
 
@@ -47,15 +48,15 @@ impl Unmarked {
     /// Returns the partitions, in which no record is hidden. `outcomes` is the response to the repeated request.
     pub fn mark(self, outcomes: Option<FetchResponse>) -> Vec<(FetchedBatches, Marks)> {
         let mut outcomes: BTreeMap<_, _> =
-            outcomes.into_iter().flat_map(fetched).map(|part| ((part.topic.clone(), part.partition), part)).collect();
+            outcomes.into_iter().flat_map(fetched).map(|part| ((part.topic.clone(), part.partition), part)).gather();
         let mark = |(part, has_decided): (FetchedBatches, bool)| {
             if !has_decided {
-                let marks = transactional(&part).map(|batch| (batch.header.base_offset.0, UNDECIDED)).collect();
+                let marks = transactional(&part).map(|batch| (batch.header.base_offset.0, UNDECIDED)).gather();
                 return Some((part, marks));
             }
             let part = outcomes.remove(&(part.topic, part.partition))?;
             let aborted = transactional(&part).filter(|batch| batch.is_hidden);
-            let marks = aborted.map(|batch| (batch.header.base_offset.0, ABORTED)).collect();
+            let marks = aborted.map(|batch| (batch.header.base_offset.0, ABORTED)).gather();
             Some((FetchedBatches { aborted: Vec::new(), ..part }, marks))
         };
         self.parts.into_iter().filter_map(mark).collect()

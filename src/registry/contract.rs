@@ -2,6 +2,7 @@
 //! registry validates their structure, merges them with configured defaults and overrides, and otherwise keeps the JSON as it came.
 
 use super::schema::RestError;
+use coreline_formats::cold::{Gather, Order};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 
@@ -104,7 +105,7 @@ pub(super) fn merge(older: Option<Value>, newer: Option<Value>) -> Option<Value>
             (_, Value::Null) => {}
             (Value::Object(older), Value::Object(newer)) => older.extend(newer),
             (Value::Array(older), Value::Array(newer)) => {
-                let replaced: BTreeSet<String> = newer.iter().map(identity).collect();
+                let replaced: BTreeSet<String> = newer.iter().map(identity).gather();
                 older.retain(|item| !replaced.contains(&identity(item)));
                 older.extend(newer);
             }
@@ -126,11 +127,11 @@ pub(super) fn essence(value: Value) -> Value {
             let fields =
                 fields.into_iter().filter(|(name, value)| name != VERSION_PROPERTY && !is_default(name, value));
             let fields = fields.map(|(name, value)| (name, essence(value))).filter(|(_, value)| !value.is_null());
-            Some(fields.collect::<Map<_, _>>()).filter(|fields| !fields.is_empty()).into()
+            Some(fields.gather::<Map<String, Value>>()).filter(|fields| !fields.is_empty()).into()
         }
         Value::Array(mut items) => {
             // The sort is stable, so rules keep their order.
-            items.sort_by(|a, b| a.as_str().cmp(&b.as_str()));
+            items.order_by(|a, b| a.as_str().cmp(&b.as_str()));
             (!items.is_empty()).then(|| items.into_iter().map(essence).collect::<Value>()).into()
         }
         other => other,

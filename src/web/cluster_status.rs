@@ -9,6 +9,7 @@ use coreline_client::reassignments::{Reassignment, Reassignments};
 use coreline_client::status::Status;
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_connection::Topic;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::BrokerId;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -116,7 +117,7 @@ impl App {
 /// Returns the topics that a user may see, as a broker would describe them.
 fn topics(image: &ClusterImage, user: &User) -> BTreeMap<String, Topic> {
     let seen = image.visible_topics().filter(|topic| user.may(Operation::Describe, Resource::Topic(&topic.name)));
-    seen.map(|topic| (topic.name.to_string(), described(image, topic))).collect()
+    seen.map(|topic| (topic.name.to_string(), described(image, topic))).gather()
 }
 
 /// Returns the partitions that are getting new replicas. Users who may not list them would otherwise see these as out of sync.

@@ -4,6 +4,7 @@
 pub(crate) mod latencies;
 
 use coreline_client::groups::Lags;
+use coreline_formats::cold::Gather;
 use coreline_formats::protocol::describe_load::{CoreRow, DescribeLoadResponse, TopicRow};
 use coreline_formats::protocol::describe_objective::DescribeObjectiveResponse;
 use latencies::Latencies;
@@ -196,7 +197,7 @@ impl History {
             });
             self.cores.insert(*broker, cores.collect());
             let known: BTreeMap<&str, (i64, i64)> =
-                before.topics.iter().map(|topic| (topic.name.as_str(), (topic.bytes, topic.records))).collect();
+                before.topics.iter().map(|topic| (topic.name.as_str(), (topic.bytes, topic.records))).gather();
             for TopicRow { name, bytes, records } in &load.topics {
                 let (bytes_before, records_before) = known.get(name.as_str()).copied().unwrap_or_default();
                 *intake.entry(name.clone()).or_default() += rate(*bytes, bytes_before);

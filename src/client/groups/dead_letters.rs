@@ -4,6 +4,7 @@ use crate::fetched_records::Record;
 use crate::leaders::{Leaders, Topics};
 use crate::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader, Start};
 use coreline_connection::{Cluster, OffsetSpec};
+use coreline_formats::cold::Gather;
 use coreline_formats::protocol::share::redrive::{HEADER_PREFIX, IDENTITY_HEADER, Position};
 use coreline_formats::protocol::topic_name;
 use coreline_formats::{Error, failure};
@@ -96,7 +97,7 @@ pub fn read(
     let partitions = leaders.partitions(&Topics::Named(vec![topic.to_owned()]))?;
     // A topic that was undeleted under another name has kept its id.
     let names: BTreeMap<Uuid, String> =
-        leaders.refresh(None)?.topics.iter().map(|(name, found)| (found.id, name.clone())).collect();
+        leaders.refresh(None)?.topics.iter().map(|(name, found)| (found.id, name.clone())).gather();
     let id_in = |cluster: &Cluster| cluster.topics.get(topic).map(|found| found.id).unwrap_or_default();
     let (topic_id, cluster_id) = (id_in(leaders.cluster()), leaders.cluster().id.clone().unwrap_or_default());
     let (isolation_level, reset) = (IsolationLevel::ReadUncommitted, Some(OffsetSpec::Earliest));

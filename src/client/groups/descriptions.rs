@@ -5,6 +5,7 @@ use crate::topic_changes::check;
 use crate::{Admin, check_code};
 use coreline_connection::{Client, ClientResult, classic_assignment};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::consumer_protocol::subscription_topics;
 use kafka_protocol::messages::{
@@ -13,6 +14,7 @@ use kafka_protocol::messages::{
     share_group_describe_response as share, streams_group_describe_response as streams,
 };
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// The description of each group, or the coordinator's refusal.
 type Descriptions = Vec<Result<Description, Error>>;
@@ -112,7 +114,7 @@ fn of_classic_group(found: &classic::DescribedGroup) -> Result<Description, Erro
 fn of_consumer_group(found: &consumer::DescribedGroup) -> Result<Description, Error> {
     check_code(found.error_code, found.error_message.as_ref())?;
     let assignment = |a: &consumer::Assignment| {
-        a.topic_partitions.iter().map(|t| (t.topic_name.0.to_string(), t.partitions.clone())).collect()
+        a.topic_partitions.iter().map(|t| (t.topic_name.0.to_string(), t.partitions.clone())).gather()
     };
     let member = |m: &consumer::Member| Member {
         id: m.member_id.to_string(),
@@ -120,7 +122,7 @@ fn of_consumer_group(found: &consumer::DescribedGroup) -> Result<Description, Er
         client_id: m.client_id.to_string(),
         host: m.client_host.to_string(),
         epoch: Some(m.member_epoch),
-        subscription: m.subscribed_topic_names.iter().map(|name| name.0.as_str().into()).collect(),
+        subscription: m.subscribed_topic_names.iter().map(|name| Arc::<str>::from(name.0.as_str())).gather(),
         assignment: assignment(&m.assignment),
         target: Some(assignment(&m.target_assignment)),
     };
@@ -145,8 +147,8 @@ fn of_share_group(found: share::DescribedGroup) -> Result<Description, Error> {
             client_id: member.client_id.to_string(),
             host: member.client_host.to_string(),
             epoch: Some(member.member_epoch),
-            subscription: member.subscribed_topic_names.iter().map(|name| name.0.as_str().into()).collect(),
-            assignment: topics.map(|topic| (topic.topic_name.to_string(), topic.partitions)).collect(),
+            subscription: member.subscribed_topic_names.iter().map(|name| Arc::<str>::from(name.0.as_str())).gather(),
+            assignment: topics.map(|topic| (topic.topic_name.to_string(), topic.partitions)).gather(),
             ..Member::default()
         }
     });
@@ -166,12 +168,15 @@ fn of_streams_group(found: &streams::DescribedGroup) -> Result<Description, Erro
     check_code(found.error_code, found.error_message.as_ref())?;
     let subtopologies = found.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
     // While one of these topics is missing, no member has a task.
-    let subscription: BTreeSet<_> = subtopologies
+    let subscription: BTreeSet<Arc<str>> = subtopologies
         .flat_map(|each| {
             let internal = each.repartition_source_topics.iter().chain(&each.state_changelog_topics);
-            each.source_topics.iter().chain(internal.map(|topic| &topic.name)).map(|name| name.as_str().into())
+            each.source_topics
+                .iter()
+                .chain(internal.map(|topic| &topic.name))
+                .map(|name| Arc::<str>::from(name.as_str()))
         })
-        .collect();
+        .gather();
     let members = found.members.iter().map(|member| Member {
         id: member.member_id.to_string(),
         instance: member.instance_id.as_deref().map(str::to_owned),

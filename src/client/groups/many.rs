@@ -6,6 +6,7 @@ use super::descriptions::describe_groups;
 use super::{Groups, Listed, TopicPartition, group_id};
 use coreline_connection::OffsetSpec;
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use kafka_protocol::messages::GroupId;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseTopics;
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,7 +81,7 @@ impl Groups {
     /// Returns the number of members of groups. Those that cannot be described are missing.
     pub fn member_counts(&mut self, groups: &[Listed]) -> Result<BTreeMap<String, usize>, Error> {
         let (empty, others): (Vec<&Listed>, Vec<&Listed>) = groups.iter().partition(|group| group.state == "Empty");
-        let mut counts: BTreeMap<String, usize> = empty.iter().map(|group| (group.group.clone(), 0)).collect();
+        let mut counts: BTreeMap<String, usize> = empty.iter().map(|group| (group.group.clone(), 0)).gather();
         // Old brokers do not list the type.
         for kind in ["Classic", "", "Consumer", "Share", "Streams"] {
             for (address, groups) in self.by_coordinator(others.iter().copied().filter(|group| group.kind == kind))? {
@@ -106,7 +107,7 @@ fn lags<'a>(committed: &Offsets, ends: impl IntoIterator<Item = (&'a TopicPartit
         });
         Some((topic.name.0.to_string(), lags.fold(0, i64::saturating_add)))
     };
-    committed.iter().map(|(group, topics)| (group.clone(), topics.iter().filter_map(of_topic).collect())).collect()
+    committed.iter().map(|(group, topics)| (group.clone(), topics.iter().filter_map(of_topic).gather())).gather()
 }
 
 #[cfg(test)]

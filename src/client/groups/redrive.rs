@@ -9,6 +9,7 @@ use crate::leaders::{Leaders, may_find_leader};
 use crate::settings::{Extra, Kind};
 use crate::{Admin, ClusterAccess, check_code, error_reason, refused_with_reason};
 use coreline_connection::Client;
+use coreline_formats::cold::{Gather, Order};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::share::redrive::{Letter, Position, RedriveRequest, Verdict};
 use coreline_formats::{Error, failure};
@@ -148,7 +149,7 @@ impl Redrive {
         let entries = letters.by_source.into_iter().map(|(source, all)| {
             // A failover can write two letters for one record. They stay together, so that it is delivered once.
             let records: BTreeSet<RecordId> =
-                all.iter().filter(|each| selection.has(&source, each)).map(|each| each.record).collect();
+                all.iter().filter(|each| selection.has(&source, each)).map(|each| each.record).gather();
             let entry = |letter: DeadLetter| Entry {
                 is_open: records.contains(&letter.record) && selection.reaches(&source, &letter),
                 letter,
@@ -158,7 +159,7 @@ impl Redrive {
             (source, entries)
         });
         let (group, topic_id, invalid) = (group.to_owned(), letters.topic_id, letters.invalid);
-        let mut redrive = Self { group, topic, topic_id, invalid, has_members, entries: entries.collect() };
+        let mut redrive = Self { group, topic, topic_id, invalid, has_members, entries: entries.gather() };
         // Read after the letters, so that it has the partitions of them all.
         let mut read = groups.share_offsets(&redrive.group)?;
         read.retain(|_, progress| progress.start.is_some());
@@ -172,7 +173,7 @@ impl Redrive {
     fn keep_oldest(&mut self, mut most: usize) {
         let ready = self.entries.iter_mut().flat_map(|(source, all)| all.iter_mut().map(move |entry| (source, entry)));
         let mut ready: Vec<_> = ready.filter(|(_, entry)| entry.status == Status::Ready).collect();
-        ready.sort_by_key(|(_, entry)| entry.letter.time_ms);
+        ready.order_by_key(|(_, entry)| entry.letter.time_ms);
         let mut kept = BTreeSet::new();
         for (source, entry) in ready {
             if most > 0 && kept.insert((source, entry.letter.record)) {
@@ -275,7 +276,7 @@ fn open_letters(entries: &[Entry]) -> Vec<(usize, Letter)> {
             from = position.next();
         }
     }
-    open.sort_by_key(|(first, ..)| *first);
+    open.order_by_key(|(first, ..)| *first);
     open.into_iter().map(|(_, index, letter)| (index, letter)).collect()
 }
 

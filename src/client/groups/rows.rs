@@ -4,6 +4,7 @@ use super::{Committed, Description, Groups, Member, TopicPartition};
 use crate::lateness::Lag;
 use coreline_connection::OffsetSpec;
 use coreline_formats::Error;
+use coreline_formats::cold::{Gather, Order};
 use std::collections::BTreeMap;
 
 /// A partition with its committed offset and the member that it is assigned to. Members without partitions have a row,
@@ -17,7 +18,7 @@ pub struct Row<'a> {
 
 /// Returns a row for each partition that the group has an offset of or reads, then those of members without partitions.
 pub fn rows<'a>(group: &'a Description, committed: &'a BTreeMap<TopicPartition, Committed>) -> Vec<Row<'a>> {
-    let mut owners: BTreeMap<TopicPartition, Option<&Member>> = committed.keys().map(|p| (p.clone(), None)).collect();
+    let mut owners: BTreeMap<TopicPartition, Option<&Member>> = committed.keys().map(|p| (p.clone(), None)).gather();
     let mut idle = Vec::new();
     for member in &group.members {
         if member.assignment.values().all(Vec::is_empty) {
@@ -50,11 +51,11 @@ pub struct Line<'a> {
 pub fn lines<'a>(groups: &mut Groups, mut rows: Vec<Row<'a>>, lags: &[Lag]) -> Result<Vec<Line<'a>>, Error> {
     let partitions =
         lags.iter().flat_map(|lag| lag.partitions.iter().map(|each| ((lag.topic.clone(), each.partition), each)));
-    let mut measured: BTreeMap<TopicPartition, _> = partitions.collect();
+    let mut measured: BTreeMap<TopicPartition, _> = partitions.gather();
     let listed: Vec<TopicPartition> = rows.iter().filter_map(|row| row.partition.clone()).collect();
     let unlisted = measured.keys().filter(|at| listed.binary_search(at).is_err());
     rows.extend(unlisted.map(|at| Row { partition: Some(at.clone()), committed: None, member: None }));
-    rows.sort_by(|a, b| (a.partition.is_none(), &a.partition).cmp(&(b.partition.is_none(), &b.partition)));
+    rows.order_by(|a, b| (a.partition.is_none(), &a.partition).cmp(&(b.partition.is_none(), &b.partition)));
     let ends = groups.log_offsets(&listed, OffsetSpec::Latest)?;
     let line = |row: Row<'a>| {
         let (measured, offset) =

@@ -4,6 +4,7 @@ use super::{Groups, TopicPartition, group_id, the_group};
 use crate::{check_code, refused_with_reason, topic_name};
 use coreline_connection::Client;
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::share::offsets::{WITH_LAG, age_ms, backlog_of, offsets_of};
 use kafka_protocol::messages::alter_share_group_offsets_request::{
@@ -134,6 +135,6 @@ impl Groups {
         let results = response.responses.iter();
         Ok(results
             .map(|each| (each.topic_name.0.to_string(), check_code(each.error_code, each.error_message.as_ref())))
-            .collect())
+            .gather())
     }
 }

@@ -8,6 +8,7 @@ use crate::offset_reset::{Target, plan};
 use crate::{Outage, error_message};
 use coreline_connection::{FetchedBatches, Member, Membership, OffsetSpec};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId, mix};
 use coreline_formats::protocol::share::FETCH_VERSION;
@@ -126,7 +127,7 @@ impl ShareReader {
             self.is_stale = false;
         }
         let mut wanted: BTreeMap<i32, BTreeSet<PartitionId>> =
-            self.sessions.keys().map(|node| (*node, BTreeSet::new())).collect();
+            self.sessions.keys().map(|node| (*node, BTreeSet::new())).gather();
         let mut result = Ok(());
         for id in &self.assigned {
             match self.leaders.of(&self.topic, id.index.0) {
@@ -192,7 +193,7 @@ impl ShareReader {
             member: Some(self.member.id().to_owned()),
             epoch: if partitions.is_some() { epoch } else { CLOSE },
             fetch: Some(limits),
-            partitions: partitions.iter().flatten().map(|id| (*id, Some(Vec::new()))).collect(),
+            partitions: partitions.iter().flatten().map(|id| (*id, Some(Vec::new()))).gather(),
             ..ShareRequest::default()
         };
         request.forgotten = before.into_iter().filter(|id| !request.partitions.contains_key(id)).collect();
@@ -257,7 +258,7 @@ impl ShareReader {
         held.range_mut(..part.next_offset.unwrap_or(from)).for_each(|(_, kind)| *kind = AcknowledgeType::Gap);
         part.records
             .retain(|record| held.get_mut(&record.offset).map(|kind| *kind = AcknowledgeType::Release).is_some());
-        part.deliveries = data.acquired_records.iter().map(|range| (range.last_offset, range.delivery_count)).collect();
+        part.deliveries = data.acquired_records.iter().map(|range| (range.last_offset, range.delivery_count)).gather();
         parts.push(part);
         Ok(())
     }

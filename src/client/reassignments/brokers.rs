@@ -5,6 +5,7 @@ use crate::settings::Kind;
 use crate::topic_changes::Mode;
 use crate::{Admin, error_message};
 use coreline_connection::{Client, ConnectOptions, host_port};
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,7 +37,7 @@ impl Brokers {
     /// Asks a broker for the others.
     pub fn ask(client: &mut Client, options: ConnectOptions, warn: fn(String)) -> Result<Self, Error> {
         let brokers = Admin::new(client).describe_cluster(Listing::ServingBrokers)?.brokers.into_iter();
-        let serving = brokers.map(|broker| (broker.broker_id.0, broker)).collect();
+        let serving = brokers.map(|broker| (broker.broker_id.0, broker)).gather();
         Ok(Self { options, serving, is_controller: false, warn })
     }
 

@@ -5,6 +5,7 @@ use super::plan::{Replica, Replicas, in_words};
 use crate::in_words::not_found;
 use crate::log_dirs::Destination;
 use crate::{Admin, error_name, grouped};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::{Error, failure};
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
@@ -44,7 +45,9 @@ pub fn places(brokers: &Brokers, replicas: &Replicas) -> Result<BTreeMap<Replica
 
 /// Checks that the brokers have the directories that a plan names.
 pub fn check_exist(brokers: &Brokers, wanted: &BTreeMap<Replica, String>) -> Result<(), Error> {
-    for (id, directory) in BTreeSet::from_iter(wanted.iter().map(|((_, id), directory)| (*id, directory))) {
+    for (id, directory) in
+        wanted.iter().map(|((_, id), directory)| (*id, directory)).gather::<BTreeSet<(i32, &String)>>()
+    {
         let Some(mut broker) = brokers.connect(id)? else { continue };
         let known = Admin::new(&mut broker).describe_log_dirs(Some(Vec::new()))?.results;
         if known.iter().all(|known| Path::new(known.log_dir.as_str()) != Path::new(directory)) {
@@ -69,7 +72,7 @@ fn note(found: &mut BTreeMap<Replica, Place>, broker: i32, directory: &DescribeL
 
 /// Returns the directories of replicas that are somewhere.
 pub fn current(places: BTreeMap<Replica, Place>) -> BTreeMap<Replica, String> {
-    places.into_iter().filter_map(|(replica, place)| Some((replica, place.now?))).collect()
+    places.into_iter().filter_map(|(replica, place)| Some((replica, place.now?))).gather()
 }
 
 /// Returns the replicas that a plan wants to have in certain directories.

@@ -3,6 +3,7 @@
 use crate::groups::TopicPartition;
 use crate::repeated;
 use coreline_cluster::controller::replica_placement::{Candidate, place_replicas};
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -56,7 +57,7 @@ impl Plan {
 
     /// Returns the partitions with their replicas. If the file names a partition twice, the last entry counts.
     pub fn replicas(&self) -> Replicas {
-        self.partitions.iter().cloned().collect()
+        self.partitions.iter().cloned().gather()
     }
 
     /// Checks that the plan can be carried out. The messages are those of Kafka's tool.

@@ -8,6 +8,7 @@ use crate::groups::TopicPartition;
 use crate::settings::Kind;
 use coreline_connection::Client;
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use std::collections::{BTreeMap, BTreeSet};
 
 const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
@@ -30,16 +31,16 @@ struct Copies {
 fn copies(going_on: &Reassignments, wanted: &Replicas, now: &Replicas) -> BTreeMap<TopicPartition, Copies> {
     let mut all: BTreeMap<TopicPartition, Copies> = BTreeMap::new();
     for (partition, reassignment) in going_on {
-        let targets: BTreeSet<i32> = reassignment.adding.iter().copied().collect();
-        let sources = reassignment.replicas.iter().copied().filter(|id| !targets.contains(id)).collect();
+        let targets: BTreeSet<i32> = reassignment.adding.iter().copied().gather();
+        let sources = reassignment.replicas.iter().copied().filter(|id| !targets.contains(id)).gather();
         all.insert(partition.clone(), Copies { sources, targets });
     }
     for (partition, replicas) in wanted {
         let copies = all.entry(partition.clone()).or_insert_with(|| Copies {
-            sources: now.get(partition).into_iter().flatten().copied().collect(),
+            sources: now.get(partition).into_iter().flatten().copied().gather(),
             targets: BTreeSet::new(),
         });
-        copies.targets = replicas.iter().copied().filter(|id| !copies.sources.contains(id)).collect();
+        copies.targets = replicas.iter().copied().filter(|id| !copies.sources.contains(id)).gather();
     }
     all
 }
@@ -53,7 +54,7 @@ fn by_topic(
     for ((topic, index), copy) in copies {
         replicas.entry(topic).or_default().extend(ends(copy).iter().map(|id| format!("{index}:{id}")));
     }
-    replicas.into_iter().map(|(topic, replicas)| (topic, Vec::from_iter(replicas).join(","))).collect()
+    replicas.into_iter().map(|(topic, replicas)| (topic, Vec::from_iter(replicas).join(","))).gather()
 }
 
 /// Throttles all copies between brokers to `rate` bytes per second.
@@ -71,7 +72,7 @@ pub fn throttle_copies(
         change_settings(client, Kind::Topic, topic, &changes)?;
     }
     let involved = copies.values().flat_map(|copies| copies.sources.union(&copies.targets));
-    let involved: BTreeSet<i32> = involved.copied().collect();
+    let involved: BTreeSet<i32> = involved.copied().gather();
     let changes = COPY_RATES.map(|key| (key, Some(rate.to_string())));
     brokers.change_settings(client, &involved, &changes)
 }
@@ -102,10 +103,10 @@ pub fn clear(
     rates: &[&'static str],
     tell: fn(Clearing<'_>),
 ) -> Result<(), Error> {
-    let ids: BTreeSet<i32> = brokers.ids().chain(replicas.values().flatten().copied()).collect();
+    let ids: BTreeSet<i32> = brokers.ids().chain(replicas.values().flatten().copied()).gather();
     tell(Clearing::Brokers(&ids));
     brokers.change_settings(client, &ids, &Vec::from_iter(rates.iter().map(|key| (*key, None))))?;
-    let topics: BTreeSet<&str> = replicas.keys().map(|(topic, _)| topic.as_str()).collect();
+    let topics: BTreeSet<&str> = replicas.keys().map(|(topic, _)| topic.as_str()).gather();
     tell(Clearing::Topics(&topics));
     for topic in topics {
         change_settings(client, Kind::Topic, topic, &[(LEADER_REPLICAS, None), (FOLLOWER_REPLICAS, None)])?;

@@ -10,6 +10,7 @@ use super::check_with_reason;
 use super::core_advice::CoreAdvice;
 use super::each_node::{NodeClient, on_each};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::protocol::describe_traffic::{DescribeTrafficRequest, DescribeTrafficResponse};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +30,7 @@ impl Sample {
             let why = "the Describe permission on the cluster is required";
             check_with_reason(response.error_code, Some(why)).map(|()| response)
         });
-        Self(brokers.iter().map(|broker| broker.id).zip(responses).collect())
+        Self(brokers.iter().map(|broker| broker.id).zip(responses).gather())
     }
 
     /// Returns the recommendations for `coreline.max.cores`.

@@ -1,6 +1,7 @@
 //! The tables of the load. The terminal, JSON and the console all show these labels and columns.
 
 use crate::in_words::bytes;
+use coreline_formats::cold::{Gather, Order as _};
 use coreline_formats::protocol::describe_traffic::{DescribeTrafficResponse as Response, RatesRow};
 use coreline_monitoring::traffic::REQUEST_WEIGHT_BYTES;
 use std::collections::BTreeMap;
@@ -149,7 +150,7 @@ impl View {
             sums.entry(labels).and_modify(add).or_insert_with(|| values.clone());
         }
         let mut rows: Vec<Row> = sums.into_iter().map(|(labels, values)| Row { labels, values }).collect();
-        rows.sort_by(|a, b| self.weight(b, order).total_cmp(&self.weight(a, order)));
+        rows.order_by(|a, b| self.weight(b, order).total_cmp(&self.weight(a, order)));
         rows
     }
 
@@ -214,7 +215,7 @@ impl Period<'_> {
 
     /// Idle topics are left out: there may be thousands.
     fn topics(self) -> Vec<Row> {
-        let earlier: BTreeMap<&String, _> = self.before.topics.iter().map(|topic| (&topic.name, topic)).collect();
+        let earlier: BTreeMap<&String, _> = self.before.topics.iter().map(|topic| (&topic.name, topic)).gather();
         let rows = self.after.topics.iter().map(|new| {
             let old = earlier.get(&new.name).map_or([0; 3], |old| [old.records_in, old.bytes_in, old.bytes_out]);
             let pairs = old.into_iter().zip([new.records_in, new.bytes_in, new.bytes_out]);

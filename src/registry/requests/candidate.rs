@@ -8,6 +8,7 @@ use crate::rest::RestRequest;
 use crate::schema::{Reference, RestError, SchemaId, SchemaType};
 use crate::schema_memory_limit::Counted;
 use crate::state::{Definition, Registry, Version, Which};
+use coreline_formats::cold::Order;
 use serde::Deserialize;
 use serde_json::Value;
 use std::fmt::Display;
@@ -124,7 +125,7 @@ impl<'a> Candidate<'a> {
         let parsed = registry.budget.parse(kind, &sent, &resolved, None)?.map_err(|why| invalid(kind, why))?;
         let is_normalized = request.flag("normalize") || config.normalize == Some(true);
         if is_normalized {
-            references.sort();
+            references.order();
         }
         let text: Arc<str> = if is_normalized { parsed.normalized().into() } else { parsed.canonical().into() };
         let definition = Definition::new(kind, text, references, body.metadata, body.rule_set);
@@ -218,7 +219,7 @@ impl<'a> Candidate<'a> {
     fn fits(&self, wanted: &Definition, known: &Definition) -> bool {
         let mut references = known.references.clone();
         if self.is_normalized {
-            references.sort();
+            references.order();
         }
         // Serializers for Avro send a schema with all types in it, and without references.
         let has_references = wanted.references.is_empty() || wanted.references == references;

@@ -7,6 +7,7 @@ use crate::rest::RestRequest;
 use crate::schema::RestError;
 use crate::state::Registry;
 use crate::subject;
+use coreline_formats::cold::Order;
 
 /// Anybody who may register a schema can create contexts, and some requests search all of them.
 const CONTEXTS_MAX: usize = 1000;
@@ -16,7 +17,7 @@ pub(super) fn list(registry: &Registry, request: &RestRequest) -> Decided {
     let mut names: Vec<&str> = registry.contexts.iter().map(|context| subject::context_name(context)).collect();
     names.push(subject::context_name(subject::DEFAULT));
     names.retain(|name| name.starts_with(prefix));
-    names.sort_unstable();
+    names.order();
     answer(request.page(names, usize::MAX)?)
 }
 

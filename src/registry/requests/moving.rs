@@ -4,6 +4,7 @@ use super::Decision;
 use super::change::Change;
 use crate::records::{Key, ModeValue, SubjectVersion};
 use crate::state::{Registry, SchemaKey, Which};
+use coreline_formats::cold::Gather;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -11,7 +12,7 @@ impl Registry {
     fn subjects_of_topics(&self, topics: &[String]) -> BTreeSet<String> {
         let names = topics.iter().flat_map(|topic| [format!("{topic}-key"), format!("{topic}-value")]);
         // A subject that is deleted here has no namesakes.
-        names.flat_map(|name| self.meanings(&name).into_iter().chain([name])).collect()
+        names.flat_map(|name| self.meanings(&name).into_iter().chain([name])).gather()
     }
 
     /// Lets the subjects of some topics follow the other clusters again. The versions that were registered here stay, and so do

@@ -7,6 +7,7 @@ use crate::rest::RestRequest;
 use crate::schema::{RestError, SchemaId};
 use crate::state::{Registry, Version, Which};
 use crate::subject;
+use coreline_formats::cold::Gather;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
@@ -79,7 +80,7 @@ pub(super) fn list(registry: &Registry, request: &RestRequest) -> Decided {
         for (target, alias) in registry.settings.aliases().filter(|(_, alias)| has_prefix(alias, prefix)) {
             aliases.entry(target).or_default().push(alias);
         }
-        subjects = Box::new(subjects.chain(aliases.keys().copied()).collect::<BTreeSet<_>>().into_iter());
+        subjects = Box::new(subjects.chain(aliases.keys().copied()).gather::<BTreeSet<&str>>().into_iter());
     }
     let count = if request.flag("latestOnly") { 1 } else { usize::MAX };
     // The latest version of a subject with an unreadable record is unknown.

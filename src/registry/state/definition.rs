@@ -4,6 +4,7 @@ use crate::contract::{self, VERSION_PROPERTY};
 use crate::guid;
 use crate::records::{Config, SchemaValue, SubjectVersion};
 use crate::schema::{Reference, SchemaId, SchemaType};
+use coreline_formats::cold::Gather;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 use uuid::Uuid;
@@ -131,7 +132,7 @@ impl Definition {
             ("metadata", from_opaque(&self.metadata)),
             ("ruleSet", from_opaque(&self.rules)),
         ];
-        fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+        fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).gather()
     }
 
     pub(crate) fn bytes(&self) -> usize {

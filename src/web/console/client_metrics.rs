@@ -15,6 +15,7 @@ use coreline_client::check_code;
 use coreline_client::each_node::{brokers, on_each};
 use coreline_client::topic_use::active_brokers;
 use coreline_formats::Error;
+use coreline_formats::cold::Order;
 use coreline_formats::log::partition_metadata::decode_id;
 use coreline_formats::protocol::describe_client_metrics::{DescribeClientMetricsRequest, PushingClient};
 use coreline_formats::protocol::describe_connections::DescribeConnectionsRequest;
@@ -48,7 +49,7 @@ pub(super) async fn list(app: &App, asked: &Asked) -> Result<Page, Refusal> {
         Ok((listed, subscriptions.into_inner()))
     };
     let ((mut rows, problems), subscriptions) = app.on_thread(asked.user.asker(), ask).await?;
-    rows.sort_by(|(_, a), (_, b)| (&a.client_id, a.instance).cmp(&(&b.client_id, b.instance)));
+    rows.order_by(|(_, a), (_, b)| (&a.client_id, a.instance).cmp(&(&b.client_id, b.instance)));
     let shown = rows_of_page(query, rows.len());
     let cells = |(broker, client): &(i32, PushingClient)| {
         let name = instance_name(client.instance);
@@ -181,6 +182,6 @@ fn points(client: &PushingClient) -> (Vec<[String; 3]>, usize) {
             rows.push([cut(point.name), cut(&labels.join(", ")), value]);
         }
     });
-    rows.sort();
+    rows.order();
     (rows, all)
 }

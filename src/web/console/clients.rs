@@ -8,6 +8,7 @@ use crate::request::Asked;
 use coreline_client::check_code;
 use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_formats::Error;
+use coreline_formats::cold::Order;
 use coreline_formats::protocol::describe_connections::{ConnectionRow, DescribeConnectionsRequest};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -31,7 +32,7 @@ pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
         }))
     };
     let (mut rows, problems) = app.on_thread(asked.user.asker(), ask).await?;
-    rows.sort_by(|(_, a), (_, b)| (&a.client_id, &a.address).cmp(&(&b.client_id, &b.address)));
+    rows.order_by(|(_, a), (_, b)| (&a.client_id, &a.address).cmp(&(&b.client_id, &b.address)));
     let shown = rows_of_page(query, rows.len());
     let content = html! {
         @for problem in &problems { (notice(Tone::Doubtful, problem)) }

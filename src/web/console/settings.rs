@@ -10,6 +10,7 @@ use coreline_client::settings::{Extra, Kind, show_in_effect};
 use coreline_client::{Admin, check_code};
 use coreline_connection::Client;
 use coreline_formats::Error;
+use coreline_formats::cold::Order;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use maud::{Html, html};
@@ -64,7 +65,7 @@ pub(super) async fn page(app: &App, asked: &Asked, id: &str) -> Result<Page, Ref
     };
     let (mut settings, wanted) = (app.on_thread(asked.user.asker(), ask).await?, asked.query().get("q"));
     settings.retain(|setting| setting.name.contains(wanted.unwrap_or_default()));
-    settings.sort_by(|a, b| a.name.cmp(&b.name));
+    settings.order_by(|a, b| a.name.cmp(&b.name));
     let no_link = |_: &Setting| html! {};
     let content = html! {
         (filter(asked.query(), "Filter by name"))

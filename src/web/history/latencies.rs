@@ -3,6 +3,7 @@
 
 use super::{CORES_MAX, POINTS_MAX, Timeline};
 use coreline_client::slow_requests::{busy, stage_of};
+use coreline_formats::cold::Order;
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::describe_latency::{DescribeLatencyResponse, LatencyRow, SlowRow};
 use coreline_monitoring::latency::Stage;
@@ -94,7 +95,7 @@ impl Latencies {
     fn note_slow(&mut self, mut slow: Vec<SlowRequest>) {
         let is_same = |a: &SlowRequest, b: &SlowRequest| (a.broker, &a.request) == (b.broker, &b.request);
         slow.retain(|new| !self.slow().any(|known| is_same(known, new)));
-        slow.sort_by_key(|slow| Reverse(busy(&slow.request)));
+        slow.order_by_key(|slow| Reverse(busy(&slow.request)));
         let (mut cores, mut others) = (BTreeSet::new(), 0);
         slow.retain(|slow| {
             if cores.len() < SLOW_CORES_MAX && cores.insert((slow.broker, slow.request.shard)) {
@@ -167,7 +168,7 @@ fn p99_of(kinds: &[Kind]) -> i64 {
     const STEPS: [(usize, i128); 5] = [(1, 500), (2, 400), (3, 90), (4, 9), (5, 1)];
     let steps = |(count, nanos): &Kind| STEPS.map(|(at, share)| (nanos[at], share * i128::from(*count)));
     let mut steps: Vec<(i64, i128)> = kinds.iter().flat_map(steps).collect();
-    steps.sort_unstable_by(|a, b| b.cmp(a));
+    steps.order_by(|a, b| b.cmp(a));
     let all: i128 = steps.iter().map(|(_, requests)| requests).sum();
     let mut slowest = 0;
     for (nanos, requests) in steps {

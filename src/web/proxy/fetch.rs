@@ -7,11 +7,13 @@ use coreline_connection::{
     FETCH_VERSION, FetchLimits, FetchedBatches, LIST_OFFSETS_VERSION, Marks, OffsetSpec, Positions, Unmarked,
     fetch_request, fetched, list_offsets_request, listed_offsets,
 };
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_rest_messages::page::{Layout, Page, Progress, Size, TEXT_BYTES, Undecoded};
 use coreline_rest_messages::{ApiError, Format, code};
 use kafka_protocol::messages::FetchRequest;
 use std::collections::{BTreeMap, VecDeque};
+use std::iter::once;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -158,8 +160,8 @@ impl Fetcher {
     fn request(&self, partitions: &[(&TopicPartition, i64)], bytes: usize, wait: Duration) -> FetchRequest {
         // A broker serves partitions in the order of the request, and `fetch_request` sorts those of each entry.
         let runs = partitions.chunk_by(|(a, _), (b, _)| a.0 == b.0 && a.1 < b.1);
-        let run = |run: &[(&TopicPartition, i64)]| {
-            Positions::from([(run[0].0.0.clone(), run.iter().map(|(at, offset)| (at.1, *offset)).collect())])
+        let run = |run: &[(&TopicPartition, i64)]| -> Positions {
+            once((run[0].0.0.clone(), run.iter().map(|(at, offset)| (at.1, *offset)).gather())).gather()
         };
         let runs: Vec<Positions> = runs.map(run).collect();
         let topics = runs.iter().flatten().map(|(topic, offsets)| (topic.as_str(), offsets));

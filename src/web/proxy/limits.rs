@@ -2,6 +2,7 @@
 
 use coreline_config::BrokerConfig;
 use coreline_config::keys::{self, HTTP_PROXY_USER_SHARE_PERCENT};
+use coreline_formats::cold::Order;
 use coreline_monitoring::metrics::{Family, Page};
 use coreline_rest_messages::{ApiError, code};
 use std::cell::RefCell;
@@ -165,7 +166,7 @@ impl Budget {
             page.whole(Family::HttpProxyRejections, &[limit, ("scope", scope)], count);
         }
         let mut users: Vec<_> = usage.by_user.iter().collect();
-        users.sort_by_key(|(user, held)| (Reverse(**held), *user));
+        users.order_by_key(|(user, held)| (Reverse(**held), *user));
         for (user, held) in users.into_iter().take(LISTED_USERS_MAX) {
             page.whole(Family::HttpProxyUserUsage, &[limit, ("principal", &format!("User:{user}"))], *held as u64);
         }

@@ -7,6 +7,7 @@ use super::topic_configs;
 use crate::answer::Answer;
 use coreline_cluster::controller::{ClusterImage, PartitionImage};
 use coreline_connection::OffsetSpec;
+use coreline_formats::cold::{Gather, Order};
 use coreline_rest_messages::ApiError;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -45,7 +46,7 @@ pub(super) async fn serve(subject: Subject, request: &Request<'_>) -> Result<Ans
                 let names = image.visible_topics().filter(|topic| !topic.internal).map(|topic| &*topic.name);
                 let mut names: Vec<_> =
                     names.filter(|name| user.may(Operation::Describe, Resource::Topic(name))).collect();
-                names.sort_unstable();
+                names.order();
                 json_array(names.into_iter().map(Value::from))
             };
             caller.on_worker(list).await?
@@ -56,7 +57,8 @@ pub(super) async fn serve(subject: Subject, request: &Request<'_>) -> Result<Ans
             if caller.user.may(Operation::DescribeConfigs, Resource::Topic(name)) {
                 configs = topic_configs::describe(caller, name).await?;
             }
-            let configs: Value = configs.iter().map(|config| (&*config.name, config.value.as_deref())).collect();
+            let configs = configs.iter().map(|config| (config.name.to_string(), Value::from(config.value.as_deref())));
+            let configs = Value::Object(configs.gather());
             format!(r#"{{"name":{},"configs":{configs},"partitions":{partitions}}}"#, Value::from(name))
         }
         Subject::Partitions => partitions().await?,

@@ -4,6 +4,7 @@ use super::http::Names;
 use super::{consumers, metadata_v2, topics_v3};
 use crate::request::Head;
 use bytes::Bytes;
+use coreline_formats::cold::Gather;
 use serde_json::Value;
 use std::sync::LazyLock;
 use yaml_rust2::{Yaml, YamlLoader};
@@ -138,7 +139,8 @@ fn to_json(yaml: &Yaml) -> Value {
         Yaml::Null => Value::Null,
         Yaml::Array(elements) => elements.iter().map(to_json).collect(),
         Yaml::Hash(fields) => {
-            fields.iter().map(|(name, value)| (name.as_str().expect("names are quoted"), to_json(value))).collect()
+            let name_of = |name: &Yaml| name.as_str().expect("names are quoted").to_owned();
+            Value::Object(fields.iter().map(|(name, value)| (name_of(name), to_json(value))).gather())
         }
         Yaml::Real(_) | Yaml::Alias(_) | Yaml::BadValue => panic!("openapi.yaml has {yaml:?}"),
     }

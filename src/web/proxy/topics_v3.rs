@@ -7,6 +7,7 @@ use crate::User;
 use crate::answer::Answer;
 use coreline_client::{str_bytes, topic_name};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
+use coreline_formats::cold::Order;
 use coreline_rest_messages::{ApiError, code, quoted};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -255,7 +256,7 @@ impl View {
         let is_listed =
             |topic: &TopicImage| !topic.internal && self.user.may(Operation::Describe, Resource::Topic(&topic.name));
         let mut topics: Vec<_> = self.image.visible_topics().filter(|topic| is_listed(topic)).collect();
-        topics.sort_unstable_by_key(|topic| &topic.name);
+        topics.order_by_key(|topic| &topic.name);
         let url = format!("{}/topics", self.cluster_url);
         list("KafkaTopicList", &url, topics.into_iter().map(|topic| self.existing_topic(topic)))
     }

@@ -10,6 +10,7 @@ use coreline_client::leaders::Leaders;
 use coreline_client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader, Start};
 use coreline_client::{ClusterAccess, Outage};
 use coreline_connection::{FetchedBatch, FetchedBatches, OffsetSpec};
+use coreline_formats::cold::Gather;
 use coreline_formats::log::batch::{BatchError, RecordBatchHeader, check_crc, for_each_record};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
 use coreline_formats::log::schema_ids::{KnownSchemas, RegistryTrouble, SchemaIds};
@@ -334,7 +335,7 @@ impl Replica {
         }
         if end.places.len() > 1 {
             let offsets: BTreeMap<_, _> =
-                cursor.at.places.iter().map(|place| ((place.name.clone(), 0), place.next)).collect();
+                cursor.at.places.iter().map(|place| ((place.name.clone(), 0), place.next)).gather();
             reader.resume(offsets.keys().cloned().collect(), offsets, OffsetSpec::Earliest)?;
         }
         if self.progress.position().is_some_and(|before| before.is_comparable(&end)) {

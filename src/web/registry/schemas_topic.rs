@@ -20,6 +20,7 @@ use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_connection::{
     Cause, Client, Compression, NewRecord, OffsetSpec, ProduceOptions, ProduceRefusal, ProducerSequence,
 };
+use coreline_formats::cold::Order;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::log::local_schema_logs::{self, LocalLog};
 use coreline_formats::log::schema_ids::{SubjectMove, TOPIC};
@@ -69,7 +70,7 @@ pub(super) fn find_topics(leaders: &mut Leaders) -> Result<Position, Error> {
 /// Gives each topic its log.
 fn in_order(cluster_id: &str, topics: Vec<(String, (Uuid, usize))>) -> Position {
     let mut logs: Vec<LocalLog> = topics.iter().filter_map(|(name, _)| LocalLog::parse(name)).collect();
-    logs.sort_by(|a, b| b.cmp(a));
+    logs.order_by(|a, b| b.cmp(a));
     let own = logs.iter().find(|log| log.is_of(cluster_id)).cloned();
     let log_of = |name: &str| match LocalLog::parse(name) {
         None => Log::Main,
@@ -80,7 +81,7 @@ fn in_order(cluster_id: &str, topics: Vec<(String, (Uuid, usize))>) -> Position 
         .into_iter()
         .map(|(name, topic)| Place { log: log_of(&name), name, topic, next: 0, last_batch: None })
         .collect();
-    places.sort_by_key(|place| place.log);
+    places.order_by_key(|place| place.log);
     Position { places, own: own.or_else(|| (!logs.is_empty()).then(|| LocalLog::new(cluster_id, &logs))) }
 }
 

@@ -3,6 +3,7 @@
 
 use super::super::readable::float;
 use crate::json_text::string_len;
+use coreline_formats::cold::{Gather, Order};
 use coreline_formats::{Error, failure};
 use serde_json::Value;
 use std::collections::HashMap;
@@ -76,7 +77,7 @@ impl Json {
             Self::List(items) => Self::List(items.iter().map(Self::sorted).collect()),
             Self::Object(entries) => {
                 let mut entries: Vec<_> = entries.iter().map(|(key, value)| (key.clone(), value.sorted())).collect();
-                entries.sort_by(|(a, _), (b, _)| a.cmp(b));
+                entries.order_by(|(a, _), (b, _)| a.cmp(b));
                 Self::Object(entries)
             }
             other => other.clone(),
@@ -89,7 +90,9 @@ impl Json {
             Self::Plain(value) => value.clone(),
             Self::BigNumber(digits) => digits.parse().map_or(Value::Null, float),
             Self::List(items) => items.iter().map(Self::to_value).collect(),
-            Self::Object(entries) => entries.iter().map(|(key, value)| (key.clone(), value.to_value())).collect(),
+            Self::Object(entries) => {
+                Value::Object(entries.iter().map(|(key, value)| (key.clone(), value.to_value())).gather())
+            }
         }
     }
 }

@@ -15,6 +15,7 @@ use super::model::{Members, Node, Rest};
 use super::patterns;
 use super::problem::{problem, segment, shortened, within};
 use crate::formats::Incompatibility;
+use coreline_formats::cold::Gather;
 use std::collections::BTreeSet;
 use std::collections::hash_map::Entry;
 
@@ -76,7 +77,7 @@ impl<'a> Comparison<'a> {
         let node = (container.members)(self.node(own));
         let parts = self.parts(written);
         let others = parts.iter().flat_map(|part| (container.members)(part).named.keys());
-        let names: BTreeSet<&'a str> = node.named.keys().chain(others).map(String::as_str).collect();
+        let names: BTreeSet<&'a str> = node.named.keys().chain(others).map(String::as_str).gather();
         let mut found = Vec::new();
         for name in names {
             if self.is_exhausted() {
@@ -90,7 +91,7 @@ impl<'a> Comparison<'a> {
         }
         // Two regular expressions are taken to match different names.
         let others = parts.iter().flat_map(|part| (container.members)(part).patterns.keys());
-        let patterns: BTreeSet<&'a str> = node.patterns.keys().chain(others).map(String::as_str).collect();
+        let patterns: BTreeSet<&'a str> = node.patterns.keys().chain(others).map(String::as_str).gather();
         for pattern in patterns {
             if self.is_exhausted() {
                 break;

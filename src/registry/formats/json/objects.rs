@@ -6,6 +6,7 @@ use super::problem::{problem, segment, shortened, within};
 use super::types::Types;
 use super::values::LISTED_IN_STEP;
 use crate::formats::Incompatibility;
+use coreline_formats::cold::Gather;
 use std::collections::BTreeSet;
 
 impl<'a> Comparison<'a> {
@@ -88,7 +89,7 @@ impl<'a> Comparison<'a> {
         for (name, dependency) in &self.node(own).required_with {
             let others: Vec<_> = parts.iter().filter_map(|part| Some(&part.required_with.get(name)?.needed)).collect();
             let always = parts.iter().map(|part| &part.required);
-            let known: BTreeSet<&'a String> = others.iter().copied().chain(always).flatten().collect();
+            let known: BTreeSet<&'a String> = others.iter().copied().chain(always).flatten().gather();
             self.steps += 1 + (parts.len() + known.len()) / LISTED_IN_STEP;
             if self.is_exhausted() {
                 break;

@@ -7,6 +7,7 @@ use super::problem::segment;
 use super::types::Types;
 use crate::formats::{InvalidSchema, Referenced};
 use crate::tree_size;
+use coreline_formats::cold::Gather;
 use jsonschema::{Draft, ReferencingError, Registry, Retrieve, Uri};
 use serde_json::{Map, Value};
 use std::collections::{BTreeSet, HashMap};
@@ -347,7 +348,7 @@ fn entries<'r>(keywords: &'r Map<String, Value>, keyword: &str) -> impl Iterator
 
 fn names(list: Option<&Value>) -> BTreeSet<String> {
     let names = list.and_then(Value::as_array).into_iter().flatten();
-    names.filter_map(Value::as_str).map(str::to_owned).collect()
+    names.filter_map(Value::as_str).map(str::to_owned).gather()
 }
 
 fn types(keywords: &Map<String, Value>) -> Types {
@@ -360,7 +361,7 @@ fn types(keywords: &Map<String, Value>) -> Types {
 
 fn plain(keywords: &Map<String, Value>) -> Map<String, Value> {
     let known = PLAIN.iter().filter_map(|keyword| Some(((*keyword).to_owned(), keywords.get(*keyword)?.clone())));
-    let mut plain: Map<String, Value> = known.collect();
+    let mut plain: Map<String, Value> = known.gather();
     if let Some(is_unique @ Value::Bool(true)) = keywords.get("uniqueItems") {
         plain.insert("uniqueItems".to_owned(), is_unique.clone());
     }

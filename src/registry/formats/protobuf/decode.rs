@@ -7,8 +7,10 @@ use super::model::{Field, FileId, Kind, MessageId, Pool, Scalar};
 use super::record::{Datum, Record, Values};
 use super::well_known::{NULL_VALUE, WellKnown, duration_text, path_text, timestamp_text};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use coreline_formats::cold::Gather;
 use coreline_formats::protobuf_wire::{DEPTH_MAX, take_varint};
 use serde_json::{Map, Value};
+use std::iter::once;
 
 /// Decodes a record of one of the messages in a file.
 pub(super) fn decode(
@@ -131,7 +133,7 @@ impl Decoder<'_> {
         let of = of.ok_or_else(|| format!("the type {} is not in the schema or its imports", excerpt(&url)))?;
         let mut object = match (self.message(of, bytes, depth + 1)?, WellKnown::of(&self.pool[of])) {
             (Value::Object(members), None) => members,
-            (value, _) => Map::from_iter([("value".to_owned(), value)]),
+            (value, _) => once(("value".to_owned(), value)).gather::<Map<String, Value>>(),
         };
         self.budget.charge(OBJECT_BYTES + url.len())?;
         object.insert("@type".to_owned(), url.into());

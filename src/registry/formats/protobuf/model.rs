@@ -2,6 +2,7 @@
 //! so that each pass over a file is a loop.
 
 use super::features::{Edition, Features};
+use coreline_formats::cold::Order;
 use std::collections::HashMap;
 use std::fmt;
 use std::ops::{Index, IndexMut, Range};
@@ -260,7 +261,7 @@ pub(super) struct SortedIndex(Box<[u32]>);
 impl SortedIndex {
     pub(super) fn new<'a, T, K: Ord>(items: &'a [T], key: impl Fn(&'a T) -> K) -> Self {
         let mut positions: Box<[u32]> = (0..items.len() as u32).collect();
-        positions.sort_by_key(|position| key(&items[*position as usize]));
+        positions.order_by_key(|position| key(&items[*position as usize]));
         Self(positions)
     }
 

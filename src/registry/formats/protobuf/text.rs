@@ -11,6 +11,7 @@ use super::model::{
     Scope, Service, Span, Visibility,
 };
 use super::option_text::block;
+use coreline_formats::cold::Order;
 use std::collections::HashMap;
 
 /// Writes a file. If it `is_normalized`, whatever has no order is sorted, so that files that mean the same have the same text.
@@ -23,7 +24,7 @@ pub(super) fn write(pool: &Pool, id: FileId, is_normalized: bool) -> String {
         writer.line(Section::Header, &format!("package {};", file.package));
     }
     let mut imports: Vec<_> = file.imports.iter().map(|import| (import.kind, &import.name)).collect();
-    imports.sort_by_key(|(kind, name)| (*kind, is_normalized.then_some(*name)));
+    imports.order_by_key(|(kind, name)| (*kind, is_normalized.then_some(*name)));
     imports.dedup();
     for (kind, name) in imports {
         let kind = match kind {
@@ -117,7 +118,7 @@ impl<'a> Writer<'a> {
         let mut options: Vec<_> = written.map(Name::to_string).chain(more).collect();
         if self.is_normalized {
             // The values of a repeated option keep their order.
-            options.sort_by(|a, b| a.split(' ').next().cmp(&b.split(' ').next()));
+            options.order_by(|a, b| a.split(' ').next().cmp(&b.split(' ').next()));
         }
         options
     }
@@ -139,7 +140,7 @@ impl<'a> Writer<'a> {
     fn sorted<T: Ord>(&self, items: impl Iterator<Item = T>) -> Vec<T> {
         let mut items: Vec<_> = items.collect();
         if self.is_normalized {
-            items.sort();
+            items.order();
         }
         items
     }
@@ -209,13 +210,14 @@ impl<'a> Writer<'a> {
         }
         for (oneof, mut fields) in message.oneofs.iter().zip(oneofs) {
             if self.is_normalized && !fields.iter().any(|field| field.declares_type) {
-                fields.sort_by_key(|field| field.number);
+                fields.order_by_key(|field| field.number);
             }
             units.push(Unit::Oneof(oneof, fields));
         }
         if self.is_normalized {
-            units
-                .sort_by_key(|unit| (matches!(unit, Unit::Oneof(..)), unit.fields().first().map(|field| field.number)));
+            units.order_by_key(|unit| {
+                (matches!(unit, Unit::Oneof(..)), unit.fields().first().map(|field| field.number))
+            });
         }
         units
     }
@@ -224,7 +226,7 @@ impl<'a> Writer<'a> {
         let pool = self.pool;
         let mut extensions: Vec<_> = pool.members(scope).extensions.iter().map(|id| &pool[*id]).collect();
         if self.is_normalized {
-            extensions.sort_by_key(|extension| (&extension.extendee.name, extension.field.number));
+            extensions.order_by_key(|extension| (&extension.extendee.name, extension.field.number));
         }
         let blocks = extensions
             .chunk_by(|a, b| a.extendee.name == b.extendee.name && !a.field.declares_type && !b.field.declares_type);
@@ -281,7 +283,7 @@ impl<'a> Writer<'a> {
             let mut sorted: Vec<_> = values.values.iter().collect();
             // The first value is the default.
             if let (Some((_, others)), true) = (sorted.split_first_mut(), this.is_normalized) {
-                others.sort_by_key(|value| value.number);
+                others.order_by_key(|value| value.number);
             }
             // Values follow the options without an empty line.
             this.section = this.section.map(|_| Section::Fields);

@@ -9,12 +9,14 @@ use crate::console::security::acls::{HEADINGS, cells};
 use crate::request::Params;
 use coreline_client::acls::{Entry, Resource};
 use coreline_client::{Admin, error_reason};
+use coreline_formats::cold::Gather;
 use coreline_security::acl_binding::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind, WILDCARD};
 use coreline_security::acl_matching::check_host;
 use coreline_security::roles::ENABLE;
 use coreline_security::{Acl, Principal, acl_mistakes};
 use maud::html;
 use std::collections::BTreeSet;
+use std::iter::once;
 
 const KINDS: &[&str] = &["TOPIC", "GROUP", "CLUSTER", "TRANSACTIONAL_ID", "DELEGATION_TOKEN", "USER"];
 const OPERATIONS: &[&str] = &[
@@ -145,8 +147,8 @@ fn plan(input: &Input, adds: bool) -> Result<Plan, Refusal> {
     let command = command(&acl, if adds { "coreline acl add" } else { "coreline acl remove" });
     let resource = Resource { kind: resource.code(), name: acl.name, pattern: pattern.code() };
     let (principal, host) = (acl.principal.to_string(), acl.host);
-    let entries =
-        BTreeSet::from([Entry { principal, host, operation: operation.code(), permission: permission.code() }]);
+    let entry = Entry { principal, host, operation: operation.code(), permission: permission.code() };
+    let entries: BTreeSet<Entry> = once(entry).gather();
     let apply = input.call(move |client| {
         if adds {
             Admin::new(client).create_acls(&resource, &entries, error_reason)

@@ -9,6 +9,7 @@ use coreline_client::groups::dead_letters::{DeadLetter, Source};
 use coreline_client::groups::redrive::{Limits, Redrive, Selection, Status, parse_offsets};
 use coreline_client::in_words::{counted, parse_date_time};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::protocol::share::redrive::Position;
 use coreline_security::acl_binding::Operation;
 use maud::{Html, html};
@@ -86,10 +87,10 @@ fn last_letters(scope: &str) -> Result<BTreeMap<i32, Position>, Refusal> {
     let parse = |text: &str| {
         let (partition, position) = text.split_once(':')?;
         let (epoch, offset) = position.split_once(':')?;
-        Some((partition.parse().ok()?, Position { epoch: epoch.parse().ok()?, offset: offset.parse().ok()? }))
+        Some((partition.parse::<i32>().ok()?, Position { epoch: epoch.parse().ok()?, offset: offset.parse().ok()? }))
     };
-    let all: Option<_> = scope.split(',').skip(1).map(parse).collect();
-    all.ok_or_else(|| Refusal::wrong(format!("{SCOPE}: expected the value of a preview. Preview the action again")))
+    let wrong = || Refusal::wrong(format!("{SCOPE}: expected the value of a preview. Preview the action again"));
+    scope.split(',').skip(1).map(|text| parse(text).ok_or_else(wrong)).try_gather()
 }
 
 fn within_limits<T>(work: &Work, run: impl FnOnce(Limits<'_>) -> Result<T, Error>) -> Result<T, Error> {

@@ -25,6 +25,7 @@ use coreline_config::retention::decides;
 use coreline_config::tiering::{ENABLE, is_enabled};
 use coreline_config::{topic_key, validate_topic};
 use coreline_connection::Client;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_security::Resource;
@@ -148,8 +149,7 @@ async fn create(input: Input) -> Result<Plan, Refusal> {
 
 /// Returns true if a topic with these settings is tiered, and is not after the changes. `None` resets a setting.
 fn ends_tiering(settings: &BTreeMap<String, String>, changes: &[(String, Option<String>)]) -> bool {
-    let is_off =
-        |value: &Option<String>| !is_enabled(&value.iter().map(|on| (ENABLE.to_owned(), on.clone())).collect());
+    let is_off = |value: &Option<String>| !is_enabled(&value.iter().map(|on| (ENABLE.to_owned(), on.clone())).gather());
     is_enabled(settings) && changes.iter().any(|(key, value)| key == ENABLE && is_off(value))
 }
 
@@ -159,7 +159,7 @@ async fn configure(input: Input) -> Result<Plan, Refusal> {
     if let Some((key, _)) = set.iter().find(|(key, _)| reset.contains(key)) {
         return Err(Refusal::wrong(format!("{key}: expected a new value or a reset to the default, got both")));
     }
-    let valid = validate_topic(&set.iter().cloned().collect());
+    let valid = validate_topic(&set.iter().cloned().gather());
     valid
         .and_then(|()| reset.iter().try_for_each(|key| topic_key(key).map(drop)))
         .map_err(|why| Refusal::wrong(why.to_string()))?;

@@ -14,6 +14,7 @@ use coreline_client::groups::{Groups, Listed};
 use coreline_client::lateness::{Lag, known_age, of_all_groups, total, trend_in_words};
 use coreline_client::topic_use::active_brokers;
 use coreline_formats::Error;
+use coreline_formats::cold::Order;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use maud::{Html, html};
@@ -67,7 +68,7 @@ fn ask(work: &Work, user: &User, query: &Params) -> Result<Found, Error> {
     };
     let mut groups: Vec<Shown> = listed.into_iter().filter(|group| group.group.contains(wanted)).map(shown).collect();
     // They are in the order of names, and stay so where the lag is equal.
-    groups.sort_by_key(|shown| Reverse(shown.lag.as_ref().map(|lag| (lag.age_ms / 1000, lag.records))));
+    groups.order_by_key(|shown| Reverse(shown.lag.as_ref().map(|lag| (lag.age_ms / 1000, lag.records))));
     let (rows, total) = (rows_of_page(query, groups.len()), groups.len());
     let mut groups: Vec<Shown> = groups.drain(rows.clone()).collect();
     work.check()?;

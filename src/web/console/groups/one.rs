@@ -14,6 +14,7 @@ use coreline_client::groups::share::{Progress, SHARE};
 use coreline_client::groups::{self, Description, Groups, Member, TopicPartition, rows};
 use coreline_client::lateness::{Lag, in_words, known_age, retention_warnings};
 use coreline_formats::Error;
+use coreline_formats::cold::Order;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use maud::{Html, html};
@@ -100,7 +101,7 @@ fn describe(found: &Found, history: &History, query: &Params, is_seen: impl Fn(&
     let Description { group, kind, state, assignor, members, coordinator, .. } = &found.group;
     let mut lines: Vec<&Line> = found.lines.iter().collect();
     if query.get("sort") == Some("lag") {
-        lines.sort_by_key(|line| Reverse(line.lag));
+        lines.order_by_key(|line| Reverse(line.lag));
     }
     let mut topics: BTreeMap<&str, i64> = BTreeMap::new();
     for line in &lines {
@@ -140,7 +141,7 @@ fn topics_by_lag(
     is_seen: impl Fn(&str) -> bool,
 ) -> Html {
     let mut sorted: Vec<(&str, i64)> = topics.iter().map(|(topic, lag)| (*topic, *lag)).collect();
-    sorted.sort_by_key(|(_, lag)| Reverse(*lag));
+    sorted.order_by_key(|(_, lag)| Reverse(*lag));
     html! {
         div.scroll {
             table {

@@ -12,6 +12,7 @@ use coreline_client::groups::{Groups, Member, TopicPartition};
 use coreline_client::in_words::parse_time;
 use coreline_client::offset_reset::{self, Offsets, Plan, Target, state_with_members};
 use coreline_cluster::controller::ClusterImage;
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -101,7 +102,7 @@ fn partitions(groups: &mut Groups, committed: &Offsets, topic: Option<&str>) -> 
 
 /// Returns the ids of the topics that have these offsets, with `-` for one that does not exist or that the user may not describe.
 fn topic_ids(image: &ClusterImage, user: &User, offsets: &Offsets) -> String {
-    let names: BTreeSet<&str> = offsets.keys().map(|(topic, _)| topic.as_str()).collect();
+    let names: BTreeSet<&str> = offsets.keys().map(|(topic, _)| topic.as_str()).gather();
     let id = |name: &str| {
         let topic = image.topic(name).filter(|_| user.may(Operation::Describe, Resource::Topic(name)));
         topic.map_or_else(|| "-".to_owned(), |topic| topic.id.to_string())
@@ -233,7 +234,7 @@ fn parse_offsets(text: &str) -> Result<Offsets, Refusal> {
     if text.split(',').nth(PARTITIONS_MAX).is_some() {
         return Err(Refusal::wrong(format!("offsets: expected at most {PARTITIONS_MAX} partitions")));
     }
-    text.split(',').map(|part| one(part).ok_or_else(wrong)).collect()
+    text.split(',').map(|part| one(part).ok_or_else(wrong)).try_gather()
 }
 
 /// Commits the offsets that the page has shown.

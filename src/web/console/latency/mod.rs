@@ -19,6 +19,7 @@ use crate::history::EVERY;
 use crate::history::latencies::{Latencies, SlowRequest};
 use crate::request::{Asked, Params};
 use coreline_client::slow_requests::{api_name, busy, stage_name, stage_of};
+use coreline_formats::cold::Order;
 use coreline_formats::protocol::describe_latency::LatencyRow;
 use coreline_monitoring::latency::Stage;
 use coreline_security::Resource;
@@ -75,7 +76,7 @@ fn over_time(latencies: &Latencies, node: Option<i32>, stage: Option<Stage>, que
     let timeline = stage.and_then(|stage| latencies.stages.get(&stage)).unwrap_or(whole);
     let mut slow: Vec<&SlowRequest> =
         latencies.slow().filter(|slow| node.is_none_or(|node| node == slow.broker)).collect();
-    slow.sort_by_key(|slow| Reverse(busy(&slow.request)));
+    slow.order_by_key(|slow| Reverse(busy(&slow.request)));
     slow.truncate(SLOWEST);
     html! {
         p {

@@ -4,6 +4,7 @@ use super::heat_map::{MINUTE_MS, clock};
 use crate::console::page_elements::{Tone, facts, moment, notice, time};
 use crate::history::latencies::{Latencies, SlowRequest};
 use coreline_client::slow_requests::{Bar, busy, reasons, stage_name, title, total, waterfall};
+use coreline_formats::cold::Order;
 use coreline_monitoring::latency::Stage;
 use maud::{Html, html};
 use std::cmp::Reverse;
@@ -27,7 +28,7 @@ pub(super) fn of_minute(latencies: &Latencies, (broker, core): (Option<i32>, Opt
             && (from.saturating_sub(BEFORE_MS)..from.saturating_add(MINUTE_MS)).contains(&slow.ended_ms)
     };
     let mut slow: Vec<&SlowRequest> = latencies.slow().filter(is_there).collect();
-    slow.sort_by_key(|slow| Reverse(busy(&slow.request)));
+    slow.order_by_key(|slow| Reverse(busy(&slow.request)));
     slow.truncate(SHOWN_MAX);
     html! {
         p {

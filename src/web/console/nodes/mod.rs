@@ -13,6 +13,7 @@ use coreline_client::findings::{self, Finding, Subject};
 use coreline_client::quorum::{Quorum, progress_in_words};
 use coreline_client::status::{Broker, Status};
 use coreline_cluster::controller::{ClusterImage, Registration};
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::BrokerId;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -82,7 +83,7 @@ impl<'a> Nodes<'a> {
     /// Returns the ids of all brokers and controllers.
     fn ids(&self) -> BTreeSet<i32> {
         let voters = self.quorum().into_iter().flat_map(|quorum| quorum.voters.iter().map(|voter| voter.id));
-        self.image.brokers.keys().map(|broker| broker.0).chain(voters).collect()
+        self.image.brokers.keys().map(|broker| broker.0).chain(voters).gather()
     }
 
     fn node(&self, id: i32) -> Node<'a> {

@@ -9,6 +9,7 @@ use crate::answer::Refusal;
 use crate::history::{CoreRates, History};
 use crate::request::{Asked, Params};
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
+use coreline_formats::cold::Order;
 use coreline_formats::ids::BrokerId;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -126,7 +127,7 @@ fn replicas<'a>(image: &'a ClusterImage, broker: BrokerId, core: Option<u16>, wa
     let topics = image.visible_topics().filter(|topic| topic.name.contains(wanted));
     let all = topics.flat_map(of_topic).filter(|replica| core.is_none_or(|core| core == replica.core));
     let mut found: Vec<Replica<'a>> = all.collect();
-    found.sort_by_key(|replica| (replica.partition.isr.contains(&broker), replica.topic.internal));
+    found.order_by_key(|replica| (replica.partition.isr.contains(&broker), replica.topic.internal));
     found
 }
 

@@ -15,6 +15,7 @@ use coreline_client::in_words::counted;
 use coreline_client::lateness::known_age;
 use coreline_client::status::{LaggingGroup, Status};
 use coreline_cluster::controller::ClusterImage;
+use coreline_formats::cold::Order;
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
@@ -181,7 +182,7 @@ fn busiest_cores(history: &History) -> Html {
     let all = history.cores.iter().flat_map(|(broker, cores)| cores.iter().map(move |core| (*broker, core)));
     let mut cores: Vec<(i32, &CoreRates)> = all.collect();
     let work = |core: &CoreRates| core.busy.unwrap_or(0.0);
-    cores.sort_by(|(_, a), (_, b)| work(b).total_cmp(&work(a)).then(b.requests.total_cmp(&a.requests)));
+    cores.order_by(|(_, a), (_, b)| work(b).total_cmp(&work(a)).then(b.requests.total_cmp(&a.requests)));
     cores.truncate(CORES_MAX);
     html! {
         section {
@@ -214,7 +215,7 @@ fn busiest_topics(history: &History, image: &ClusterImage, asked: &Asked) -> Htm
     let is_internal = |name: &str| is_registry_topic(name) || image.topic(name).is_some_and(|topic| topic.internal);
     let seen = |topic: &str| !is_internal(topic) && asked.user.may(Operation::Describe, Resource::Topic(topic));
     let mut busiest: Vec<_> = history.intake.latest().filter(|(topic, rate)| *rate > 0.0 && seen(topic)).collect();
-    busiest.sort_by(|a, b| b.1.total_cmp(&a.1));
+    busiest.order_by(|a, b| b.1.total_cmp(&a.1));
     busiest.truncate(TOPICS_MAX);
     html! {
         section {

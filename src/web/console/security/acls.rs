@@ -4,6 +4,7 @@ use crate::console::actions::Offer;
 use crate::console::actions::acls::{ADD, PARAMETERS, REMOVE};
 use crate::console::page_elements::{Tone, filter, notice, pager, rows_of_page};
 use crate::request::Params;
+use coreline_formats::cold::Order;
 use coreline_security::{Acl, Acls};
 use maud::{Html, html};
 
@@ -26,7 +27,7 @@ pub(super) fn list(acls: &Acls, has_authorizer: bool, query: &Params, offer: Off
         query.get("q").is_none_or(|text| acl.name.contains(text) || acl.principal.to_string().contains(text))
     };
     let mut found: Vec<&Acl> = acls.iter().filter(is_wanted).collect();
-    found.sort_unstable_by_key(|acl| (&acl.principal, *acl));
+    found.order_by_key(|acl| (&acl.principal, *acl));
     let shown = rows_of_page(query, found.len());
     html! {
         (filter(query, "Filter by principal or resource name"))

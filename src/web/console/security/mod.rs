@@ -19,6 +19,7 @@ use crate::answer::Refusal;
 use crate::app::App;
 use crate::request::{Asked, Params};
 use coreline_cluster::controller::security::SecurityImage;
+use coreline_formats::cold::Order;
 use coreline_security::acl_binding::Operation;
 use coreline_security::{Mechanism, Resource};
 use maud::{Html, html};
@@ -67,7 +68,7 @@ fn role_list(security: &SecurityImage, query: &Params) -> Html {
     let (roles, wanted) = (security.acls.roles(), query.get("q").unwrap_or_default());
     let mut found: Vec<_> =
         roles.memberships().filter(|(role, user)| role.contains(wanted) || user.contains(wanted)).collect();
-    found.sort_unstable();
+    found.order();
     let shown = rows_of_page(query, found.len());
     let rows = found.iter().skip(shown.start).take(shown.len()).map(|(role, user)| {
         let acls = address(&["console", "security", "acls"], &[("q", &format!("Group:{role}"))]);

@@ -17,6 +17,7 @@ use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_cluster::settings::topic_config;
 use coreline_config::BrokerConfig;
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use maud::{Html, html};
@@ -101,7 +102,7 @@ pub(super) async fn page(app: &App, asked: &Asked, image: Arc<ClusterImage>) -> 
     let (began, query) = (Instant::now(), asked.query());
     let figures = {
         let history = app.history();
-        let byte_rates = history.intake.latest().map(|(topic, rate)| (topic.clone(), rate)).collect();
+        let byte_rates = history.intake.latest().map(|(topic, rate)| (topic.clone(), rate)).gather();
         Figures { byte_rates, record_rates: history.record_rates.clone(), ..Figures::default() }
     };
     let has_mirrors = !image.mirrors.links.is_empty();

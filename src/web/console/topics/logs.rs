@@ -8,10 +8,12 @@ use coreline_client::{ClusterAccess, refused_with_reason};
 use coreline_config::PAGE_BATCH_BYTES;
 use coreline_connection::{FetchLimits, Marks, OffsetSpec, Positions};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::log::batch::{BatchError, Record, RecordBatchHeader, batches, for_each_record};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
 use std::collections::BTreeMap;
+use std::iter::once;
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -61,7 +63,7 @@ impl Logs {
     /// Looks up an offset of each partition; -1 if no record has the timestamp or a later one.
     pub(super) fn look_up(&mut self, partitions: &[i32], spec: OffsetSpec) -> ByPartition<i64> {
         let found = self.leaders.offsets(&self.named(partitions), spec, false).partitions;
-        found.into_iter().map(|((_, index), offset)| (index, offset)).collect()
+        found.into_iter().map(|((_, index), offset)| (index, offset)).gather()
     }
 
     /// Returns the offsets of each partition: from the first record that is left to the high watermark.
@@ -72,14 +74,14 @@ impl Logs {
             let end = ends.remove(&partition)?;
             Some((partition, first.and_then(|first| Ok(first..end?))))
         });
-        both.collect()
+        both.gather()
     }
 
     /// Returns the bytes of each partition's log at its leader. Partitions whose leader does not return them are left
     /// out.
     pub(super) fn sizes(&mut self, partitions: &[i32]) -> BTreeMap<i32, Size> {
         let found = self.leaders.sizes(&self.named(partitions)).known();
-        found.into_iter().map(|((_, index), size)| (index, size)).collect()
+        found.into_iter().map(|((_, index), size)| (index, size)).gather()
     }
 
     /// Reads the records of a partition that have these offsets. Returns false if the visitor has ended that.
@@ -97,7 +99,8 @@ impl Logs {
             if !visitor.may_go_on() {
                 return Ok(false);
             }
-            let positions = Positions::from([(self.topic.clone(), BTreeMap::from([(partition, next)]))]);
+            let positions: Positions =
+                once((self.topic.clone(), once((partition, next)).gather::<BTreeMap<i32, i64>>())).gather();
             let fetched = self.leaders.client(leader)?.fetch_marked(&positions, limits)?;
             let (fetched, marks) =
                 fetched.into_iter().next().ok_or("the Fetch response does not have the partition")?;

@@ -9,6 +9,7 @@ use super::search::Order;
 use crate::answer::Refusal;
 use crate::request::Params;
 use coreline_client::in_words::parse_time;
+use coreline_formats::cold::Gather;
 use coreline_formats::log::batch::Record;
 use coreline_registry::wire::{ambiguous_integer, id_headers, with_prefix};
 use regex::bytes::{Regex, RegexBuilder};
@@ -142,11 +143,11 @@ impl Wanted {
 
 /// Reads where to go on, as [`write_rest`] writes it: `0-17.3-20` for offset 17 of partition 0, and 20 of partition 3.
 fn read_rest(text: &str) -> Result<BTreeMap<i32, i64>, Refusal> {
-    let one = |part: &str| {
+    let one = |part: &str| -> Option<(i32, i64)> {
         part.split_once('-').and_then(|(partition, offset)| Some((partition.parse().ok()?, offset.parse().ok()?)))
     };
-    let all: Option<BTreeMap<i32, i64>> = text.split('.').map(one).collect();
-    all.ok_or_else(|| Refusal::wrong(format!("rest={text}: expected partitions with offsets, as in 0-17.3-20")))
+    let wrong = || Refusal::wrong(format!("rest={text}: expected partitions with offsets, as in 0-17.3-20"));
+    text.split('.').map(|part| one(part).ok_or_else(wrong)).try_gather()
 }
 
 pub(super) fn write_rest(rest: &BTreeMap<i32, i64>) -> String {

@@ -11,6 +11,7 @@
 //! Timestamps of producers may be in disorder. Then the pages are not in the order of time, but each record is on
 //! exactly one of them.
 
+use coreline_formats::cold::{Gather, Order as _};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
@@ -114,7 +115,7 @@ impl<T> Search<T> {
     /// Searches these offsets of partitions for `wanted` records.
     pub(super) fn new(order: Order, wanted: usize, partitions: impl IntoIterator<Item = (i32, Range<i64>)>) -> Self {
         let part = |(partition, left)| (partition, Part { left, window: 0, reached: None, passed: None });
-        let mut parts: BTreeMap<i32, Part> = partitions.into_iter().map(part).collect();
+        let mut parts: BTreeMap<i32, Part> = partitions.into_iter().map(part).gather();
         let share = 2 * wanted / parts.len().max(1);
         let window = i64::try_from(share).unwrap_or(WINDOW_MAX).clamp(WINDOW_MIN, WINDOW_MAX);
         parts.values_mut().for_each(|part| part.window = window);
@@ -158,7 +159,7 @@ impl<T> Search<T> {
         self.pass(partition, passed);
         self.found.extend(found);
         let order = self.order;
-        self.found.sort_by_key(|found| (order.rank(found.time), found.partition, order.rank(found.offset)));
+        self.found.order_by_key(|found| (order.rank(found.time), found.partition, order.rank(found.offset)));
         while self.found.len() > self.wanted {
             let Some(index) = self.found.iter().rposition(|found| self.is_last_of_partition(found)) else { return };
             let Found { partition, offset, .. } = self.found.remove(index);
@@ -199,7 +200,7 @@ impl<T> Search<T> {
                 (start < left.end).then_some((partition, start))
             }
         };
-        (self.found, self.parts.into_iter().filter_map(go_on).collect())
+        (self.found, self.parts.into_iter().filter_map(go_on).gather())
     }
 }
 

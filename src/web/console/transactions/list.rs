@@ -9,6 +9,7 @@ use crate::request::{Asked, Params};
 use coreline_client::transactions::{Description, Listed, Transactions};
 use coreline_client::{Silent, now_ms};
 use coreline_formats::Error;
+use coreline_formats::cold::Order;
 use maud::{Html, html};
 
 /// Open transactions whose age is looked up, to sort them by it. Of more, the others follow without an age.
@@ -40,7 +41,7 @@ fn ask(work: &Work, wanted: &str) -> Result<(Vec<Shown>, Silent), Error> {
         (one, description)
     };
     let mut found: Vec<Shown> = listed.into_iter().map(with_description).collect();
-    found.sort_by_key(|(one, described)| {
+    found.order_by_key(|(one, described)| {
         let started = described.as_ref().and_then(|described| described.started_ms);
         (!is_open(&one.state), started.unwrap_or(i64::MAX))
     });

@@ -4,6 +4,7 @@ use super::coordinator::{Commits, Topics};
 use crate::proxy::fetch::is_read_committed;
 use coreline_client::groups::TopicPartition;
 use coreline_connection::OffsetSpec;
+use coreline_formats::cold::{Gather, Order};
 use coreline_rest_messages::{ApiError, Format, code, quoted};
 use jiff::Timestamp;
 use serde::Deserialize;
@@ -126,7 +127,7 @@ impl Partitions {
     /// Returns each partition once.
     pub(super) fn into_keys(self) -> Vec<TopicPartition> {
         let mut all: Vec<_> = self.partitions.into_iter().map(|at| (at.topic, at.partition)).collect();
-        all.sort_unstable();
+        all.order();
         all.dedup();
         all
     }
@@ -156,7 +157,7 @@ impl Commit {
             let next = next.ok_or_else(|| invalid(format!("expected the offset of a record or -1, got {offset}")))?;
             Ok(((topic, partition), (next, metadata.unwrap_or_default())))
         };
-        self.offsets.map(|offsets| offsets.into_iter().map(commit).collect()).transpose()
+        self.offsets.map(|offsets| offsets.into_iter().map(commit).try_gather()).transpose()
     }
 }
 
@@ -197,7 +198,7 @@ impl Seek {
             Ok(((topic, partition), Target::Lookup(OffsetSpec::At(time.as_millisecond()))))
         };
         let offsets = self.offsets.into_iter().flatten().map(by_offset);
-        offsets.chain(self.timestamps.into_iter().flatten().map(by_time)).collect()
+        offsets.chain(self.timestamps.into_iter().flatten().map(by_time)).try_gather()
     }
 }
 

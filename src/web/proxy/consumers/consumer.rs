@@ -9,6 +9,7 @@ use crate::proxy::limits::Reserved;
 use bytes::Bytes;
 use coreline_client::groups::TopicPartition;
 use coreline_connection::OffsetSpec;
+use coreline_formats::cold::Gather;
 use coreline_rest_messages::page::{Layout, Size};
 use coreline_rest_messages::{ApiError, RECORDS_MAX, code, quoted};
 use coreline_security::acl_binding::Operation;
@@ -51,7 +52,7 @@ fn illegal(message: impl Into<String>) -> ApiError {
 }
 
 fn without_metadata(offsets: Offsets) -> Commits {
-    offsets.into_iter().map(|(at, offset)| (at, (offset, String::new()))).collect()
+    offsets.into_iter().map(|(at, offset)| (at, (offset, String::new()))).gather()
 }
 
 impl Consumer {
@@ -77,8 +78,8 @@ impl Consumer {
     pub(super) fn subscription(&self) -> BTreeSet<&String> {
         match self.membership.as_ref().map(|membership| &membership.topics) {
             None => BTreeSet::new(),
-            Some(Topics::Named(names)) => names.iter().collect(),
-            Some(Topics::Matching(_)) => self.assignment().map(|(topic, _)| topic).collect(),
+            Some(Topics::Named(names)) => names.iter().gather(),
+            Some(Topics::Matching(_)) => self.assignment().map(|(topic, _)| topic).gather(),
         }
     }
 
@@ -238,7 +239,7 @@ impl Consumer {
     /// Moves partitions to their beginning or end. As in Kafka's consumer, an empty list means all of them.
     pub(super) async fn seek_all(&mut self, partitions: Vec<TopicPartition>, spec: OffsetSpec) -> Result<(), ApiError> {
         let partitions = if partitions.is_empty() { self.assignment().cloned().collect() } else { partitions };
-        self.seek(partitions.into_iter().map(|at| (at, Target::Lookup(spec))).collect()).await
+        self.seek(partitions.into_iter().map(|at| (at, Target::Lookup(spec))).gather()).await
     }
 
     /// Moves all of the partitions or none.
@@ -324,7 +325,7 @@ impl Consumer {
         if self.positions.assigned().all(|(at, known)| current(at, known) == known) {
             return Ok(());
         }
-        self.change_to(self.positions.assigned().map(|(at, known)| (at.clone(), current(at, known))).collect())
+        self.change_to(self.positions.assigned().map(|(at, known)| (at.clone(), current(at, known))).gather())
     }
 
     /// Begins new partitions at their committed offsets.

@@ -10,6 +10,7 @@
 
 use crate::proxy::fetch::Offsets;
 use coreline_client::groups::TopicPartition;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::TopicId;
 use std::collections::BTreeMap;
 
@@ -79,7 +80,7 @@ impl Positions {
 
     /// Returns where to fetch.
     pub(super) fn next(&self) -> Offsets {
-        self.0.iter().filter_map(|(at, partition)| Some((at.clone(), partition.position?.next))).collect()
+        self.0.iter().filter_map(|(at, partition)| Some((at.clone(), partition.position?.next))).gather()
     }
 
     pub(super) fn seek(&mut self, at: &TopicPartition, offset: i64) {
@@ -116,7 +117,7 @@ impl Positions {
             let processed = partition.position?.processed;
             (partition.committed != Some(processed)).then(|| (at.clone(), processed))
         };
-        self.0.iter().filter_map(uncommitted).collect()
+        self.0.iter().filter_map(uncommitted).gather()
     }
 
     /// Notes that the group has this offset. The next automatic commit replaces it only after further progress.

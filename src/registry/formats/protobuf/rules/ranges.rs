@@ -4,6 +4,7 @@ use super::super::lexer::is_in_word;
 use super::super::model::{Enum, FIELD_NUMBER_MAX, FileId, Header, Message, Pool, Position, Scalar, Span, problem};
 use super::super::options::number;
 use super::{Checked, reject};
+use coreline_formats::cold::Order;
 use coreline_formats::protobuf_wire::{all_bytes, flag, last_varint};
 use std::collections::{HashMap, HashSet};
 
@@ -30,7 +31,7 @@ fn reservations<'a>(
 ) -> Checked {
     let reserved = header.reserved_numbers.iter().map(|span| (*span, "reserved"));
     let mut spans: Vec<_> = reserved.chain(extension_ranges.map(|span| (span, "for extensions"))).collect();
-    spans.sort_unstable();
+    spans.order();
     let invalid = |why: String| problem(header.at, format!("`{}`: {why}", header.full_name));
     if let Some((span, _)) = spans.iter().find(|(span, _)| span.first > span.last) {
         return invalid(format!("the range {span} ends before it begins"));
@@ -132,7 +133,7 @@ impl<'a> Extendable<'a> {
             }
             extendable.ranges.extend(ranges.iter().map(|(span, _)| (*span, is_verified)));
         }
-        extendable.ranges.sort_unstable();
+        extendable.ranges.order();
         extendable
     }
 }
