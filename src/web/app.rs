@@ -8,6 +8,7 @@ use super::manual::Manual;
 use super::places::{Place, Places};
 use super::registry::SharedRegistry;
 use super::{in_process_client, sampler};
+use crate::tasks;
 use coreline_broker::http_link::HttpLink;
 use coreline_client::ClusterAccess;
 use coreline_cluster::controller::ClusterImage;
@@ -94,7 +95,7 @@ impl App {
     /// Starts what goes on without a request, on the calling thread.
     pub(super) fn begin(self: &Arc<Self>) {
         if self.config.quorum.is_broker {
-            tokio::task::spawn_local(sampler::run(Arc::clone(self)));
+            tasks::spawn_local(sampler::run(Arc::clone(self)));
             self.logins.check_provider();
         }
     }
@@ -148,7 +149,7 @@ impl App {
         };
         let (waiting, access) = (Arc::new(()), in_process_client::access(&self.link, asker));
         let given = Work { access, waiting: Arc::downgrade(&waiting), began: Instant::now() };
-        let done = tokio::task::spawn_blocking(move || {
+        let done = tasks::spawn_blocking(move || {
             let _place = place;
             work(&given)
         });

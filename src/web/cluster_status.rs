@@ -5,6 +5,7 @@ use super::answer::Refusal;
 use super::app::App;
 use super::history::EVERY;
 use super::login::{Limits, User};
+use crate::tasks;
 use coreline_client::reassignments::{Reassignment, Reassignments};
 use coreline_client::status::Status;
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
@@ -90,7 +91,7 @@ impl App {
     fn ask_for_status(self: &Arc<Self>, user: &User) -> Answer {
         let (sender, answer) = channel(None);
         let (app, user) = (Arc::clone(self), user.clone());
-        tokio::task::spawn_local(async move {
+        tasks::spawn_local(async move {
             let answered = app.gather_status(user).await.map(Arc::new);
             let _ = sender.send(Some((Instant::now(), answered)));
         });

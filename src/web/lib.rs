@@ -17,6 +17,7 @@
 //! | `metrics` | what the HTTP listener itself counts |
 //! | `manual` | the installed manual |
 //! | `app` | what all pages of a node share |
+//! | `tasks` | starts tasks and blocking work |
 //! | `places` | shares threads and live pages between users |
 //! | `cluster_status` | whether the cluster works, asked once for all pages |
 //! | `in_process_client` | the client of `src/client` on the queues to the cores |
@@ -42,6 +43,7 @@ mod request;
 mod sampler;
 pub mod server;
 mod site;
+mod tasks;
 
 use app::App;
 use coreline_broker::http_link::HttpLink;
@@ -100,7 +102,8 @@ pub fn runtime() -> std::io::Result<Runtime> {
     builder.enable_io().enable_time().max_blocking_threads(THREADS_MAX).thread_stack_size(STACK_BYTES);
     let runtime = builder.thread_name("coreline-http-work").thread_keep_alive(IDLE_MAX).build()?;
     // If the system refuses a thread for a moment, work waits for another one. Without any, tokio would end the process.
-    drop(runtime.spawn_blocking(|| ()));
+    let nothing: tasks::BlockingWork = Box::new(|| ());
+    drop(runtime.spawn_blocking(nothing));
     Ok(runtime)
 }
 

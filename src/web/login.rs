@@ -9,6 +9,7 @@ mod sessions;
 use super::answer::Refusal;
 use super::now;
 use super::request::Head;
+use crate::tasks;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bearer::{BearerTokens, Rejection};
 use coreline_client::now_ms;
@@ -531,7 +532,7 @@ impl Logins {
     async fn fail(&self, head: &Head, why: &str) {
         if let Some(rest) = self.failures.note(now(), head.peer, why) {
             let failures = self.failures.clone();
-            tokio::task::spawn_local(async move {
+            tasks::spawn_local(async move {
                 sleep(rest).await;
                 failures.log_others(now());
             });
@@ -591,7 +592,7 @@ impl Logins {
         let place = Arc::clone(&self.checks).acquire_owned().await.ok()?;
         let (credentials, asked) = (credentials_of(&self.hashes, name, known), password.clone());
         let (keys, user) = (self.credential_keys.clone(), name.to_owned());
-        let checked = tokio::task::spawn_blocking(move || {
+        let checked = tasks::spawn_blocking(move || {
             let _place = place;
             credentials.into_iter().find(|(hash, stored)| {
                 keys.decrypt_scram(&user, *hash, stored).is_ok_and(|credential| credential.is_of(*hash, &asked))

@@ -9,6 +9,7 @@ mod write_timeout;
 use super::answer::{Answer, AnswerBody, Refusal};
 use super::request::{Asked, Head, Params, parts_of};
 use super::{User, metrics, now};
+use crate::tasks;
 use bytes::Bytes;
 use client_certificates::ClientCertificates;
 use connection_limit::Slots;
@@ -223,7 +224,7 @@ impl Server {
             match listener.accept().await {
                 Ok((stream, peer)) => {
                     let (slot, server) = (server.slots.acquire().await, Rc::clone(&server));
-                    tokio::task::spawn_local(async move {
+                    tasks::spawn_local(async move {
                         {
                             let served = server.serve_connection(stream, (peer, &slot), sleep(CONNECTION_MAX));
                             select(pin!(slot.evicted()), pin!(served)).await;

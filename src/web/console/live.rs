@@ -5,6 +5,7 @@ use super::{Page, page};
 use crate::answer::{Answer, Refusal};
 use crate::app::App;
 use crate::request::Asked;
+use crate::tasks;
 use bytes::Bytes;
 use hyper::StatusCode;
 use serde_json::json;
@@ -26,7 +27,7 @@ pub(super) fn follow(app: &Arc<App>, asked: &Asked) -> Result<Answer, Refusal> {
     let place = app.live_place(&asked.user.asker())?;
     let (events, sent) = channel(1);
     let (app, asked) = (Arc::clone(app), asked.clone());
-    tokio::task::spawn_local(async move {
+    tasks::spawn_local(async move {
         send_changes(&app, asked, &events).await;
         drop(place);
     });

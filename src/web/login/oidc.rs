@@ -25,6 +25,7 @@ use super::{Logins, Proof};
 use crate::answer::Refusal;
 use crate::now;
 use crate::request::{Head, Params};
+use crate::tasks;
 use attempt::{Attempts, MINUTES_MAX};
 use coreline_client::now_ms;
 use coreline_client::users::fill_randomly;
@@ -80,7 +81,7 @@ impl Logins {
     /// Logs a warning if the provider cannot be used, so that the first user is not the one who finds that out.
     pub(crate) fn check_provider(&self) {
         let Some(provider) = self.provider.clone() else { return };
-        drop(tokio::task::spawn_blocking(move || {
+        drop(tasks::spawn_blocking(move || {
             if let Err(why) = provider.metadata() {
                 tracing::warn!("single sign-on is not available, and each login will try again: {why}");
             }

@@ -6,6 +6,7 @@ use crate::User;
 use crate::answer::Refusal;
 use crate::app::App;
 use crate::places::Places;
+use crate::tasks;
 use bytes::{BufMut, BytesMut};
 use coreline_broker::http_link::{Metered, NotAnswered};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
@@ -241,7 +242,7 @@ impl Caller {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ApiError> {
         let permit = self.shared.workers.take(&self.user.asker()).await;
-        let done = tokio::task::spawn_blocking(move || {
+        let done = tasks::spawn_blocking(move || {
             let _permit = permit;
             work()
         });

@@ -9,6 +9,7 @@ use super::fetch::{self, FETCH_BYTES, Fetcher, Offsets, Polled};
 use super::http::Request;
 use super::limits::{STREAMS_MAX, keep_until_sent};
 use crate::answer::Answer;
+use crate::tasks;
 use bytes::Bytes;
 use coreline_client::groups::TopicPartition;
 use coreline_cluster::controller::TopicImage;
@@ -83,7 +84,7 @@ pub(super) async fn open(request: &Request<'_>) -> Result<Answer, ApiError> {
     let (mut tail, (out, events)) =
         (Tail { caller: caller.clone(), topic, only, positions, fetcher, remaining, needed_bytes: 0 }, channel(1));
     request.slot.work();
-    tokio::task::spawn_local(async move {
+    tasks::spawn_local(async move {
         if let Err(ApiError { code, message, .. }) = tail.run(&out).await {
             let event = format!("event: error\ndata: {}\n\n", json!({ "error_code": code, "message": message }));
             // The client may be gone.

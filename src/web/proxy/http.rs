@@ -5,6 +5,7 @@ use super::limits::{Budget, Reserved};
 use crate::answer::Answer;
 use crate::request::Head;
 use crate::server::{BODY_MAX, Slot};
+use crate::tasks;
 use bytes::Bytes;
 use coreline_formats::text::without_utf8_mark;
 use coreline_rest_messages::{ApiError, code, quoted, v3};
@@ -267,7 +268,9 @@ impl Drop for Body {
     fn drop(&mut self) {
         if let Some(mut incoming) = self.incoming.take().filter(|incoming| !incoming.is_end_stream()) {
             let discard = async move { while let Some(Ok(_)) = incoming.frame().await {} };
-            tokio::task::spawn_local(timeout(DISCARD_MAX, discard));
+            tasks::spawn_local(async move {
+                let _ = timeout(DISCARD_MAX, discard).await;
+            });
         }
     }
 }

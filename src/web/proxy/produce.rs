@@ -6,6 +6,7 @@ use super::http::{Body, JSON, RECORDS_BYTES_MAX, Request};
 use super::limits::Reserved;
 use super::schemas::{self, UsedSchemas};
 use crate::answer::{Answer, AnswerBody};
+use crate::tasks;
 use bytes::Bytes;
 use coreline_client::now_ms;
 use coreline_cluster::controller::ClusterImage;
@@ -152,7 +153,7 @@ impl Producer {
                 find_topic(caller, topic, None).await?;
                 let ((out, lines), producer) = (channel(1), Rc::clone(self));
                 let (caller, topic) = (caller.clone(), topic.to_owned());
-                tokio::task::spawn_local(async move {
+                tasks::spawn_local(async move {
                     if let Err(error) = producer.stream(&caller, &topic, stream, &mut reports, &out).await {
                         // The client may be gone.
                         let _ = out.send(reports.lines(&[Err(error)], &[[None, None]]).into()).await;

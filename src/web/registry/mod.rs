@@ -25,6 +25,7 @@ use super::User;
 use super::answer::{Answer, Refusal};
 use super::request::{Asked, Head};
 use super::server::Site;
+use crate::tasks;
 use coreline_client::ClusterAccess;
 use coreline_config::PAGE_RECORD_BYTES;
 use coreline_formats::log::schema_ids::KnownSchemas;
@@ -148,7 +149,7 @@ fn stopping() -> RestError {
 
 /// Runs work that takes its time, on a thread for that.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, RestError> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| stopping())
+    tasks::spawn_blocking(work).await.map_err(|_| stopping())
 }
 
 impl SharedRegistry {

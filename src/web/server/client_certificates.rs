@@ -1,6 +1,7 @@
 //! The users whom the certificates of clients name (mTLS), by the same rules as on a Kafka listener.
 
 use crate::now;
+use crate::tasks;
 use coreline_client::now_ms;
 use coreline_formats::{Error, failure};
 use coreline_node::security::audit;
@@ -44,7 +45,7 @@ impl ClientCertificates {
         audit::http::login_failed(peer, "TLS", None, why);
         if let Some(rest) = self.failures.note(now(), peer, why) {
             let failures = self.failures.clone();
-            tokio::task::spawn_local(async move {
+            tasks::spawn_local(async move {
                 sleep(rest).await;
                 failures.log_others(now());
             });

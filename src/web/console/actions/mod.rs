@@ -39,6 +39,7 @@ use crate::answer::{Answer, Refusal};
 use crate::app::{App, Work};
 use crate::registry::may_on_subject;
 use crate::request::{Asked, Params};
+use crate::tasks;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_config::keys::HTTP_CONSOLE_ACTIONS;
 use coreline_connection::Client;
@@ -418,7 +419,7 @@ pub(super) async fn serve(app: &Arc<App>, asked: &Asked, name: &str) -> Result<A
 
 /// Applies a plan in a task of its own, so that it is logged even if the browser disconnects.
 async fn apply(action: &'static Action, plan: Plan, user: User) -> Result<Outcome, Refusal> {
-    let task = tokio::task::spawn_local(async move {
+    let task = tasks::spawn_local(async move {
         let result = plan.apply.await;
         log(&user, action.name, &plan.command, &result);
         result

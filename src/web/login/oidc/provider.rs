@@ -7,6 +7,7 @@ use super::messages::{AccessClaims, Claims, Metadata, claims_of, user_info_in};
 use super::user::{Evidence, User, UserInfo};
 use crate::now;
 use crate::request::Params;
+use crate::tasks;
 use coreline_client::now_ms;
 use coreline_config::OidcSettings;
 use coreline_formats::{Error, failure};
@@ -96,7 +97,7 @@ impl Provider {
         };
         let done = timeout(WAIT_MAX, async {
             let (thread, this) = (Arc::clone(&self.threads).acquire_owned().await.ok()?, Arc::clone(self));
-            let task = tokio::task::spawn_blocking(move || {
+            let task = tasks::spawn_blocking(move || {
                 let _thread = thread;
                 let metadata = this.metadata().map_err(Failure::Unavailable)?;
                 work(&this, &metadata)

@@ -18,6 +18,7 @@ use super::fetch::FETCH_BYTES;
 use super::http::{Body, Request, escaped, no_content};
 use super::limits::Reserved;
 use crate::answer::Answer;
+use crate::tasks;
 use bodies::{Commit, NewConsumer, Partitions, Seek, Settings, Subscription};
 use consumer::Consumer;
 use coreline_config::{BrokerConfig, keys};
@@ -142,7 +143,7 @@ impl Consumers {
         let (consumer, last_used) = (Mutex::new(Some(consumer)), Cell::new(Instant::now()));
         let instance = Rc::new(Instance { settings, consumer, last_used, changed: Notify::new() });
         self.instances.borrow_mut().insert(key.clone(), Rc::clone(&instance));
-        tokio::task::spawn_local(Rc::clone(self).run(key, instance, place));
+        tasks::spawn_local(Rc::clone(self).run(key, instance, place));
         let base_uri = format!("{}/consumers/{}/instances/{}", request.origin(), escaped(group), escaped(&name));
         Ok(request.ok(&json!({ "instance_id": name, "base_uri": base_uri })))
     }
@@ -152,7 +153,7 @@ impl Consumers {
         let mut consumer = instance.lock(caller).await.take().ok_or_else(not_found)?;
         self.instances.borrow_mut().remove(key);
         // A task finishes even if the client disconnects.
-        let closed = tokio::task::spawn_local(async move { consumer.unsubscribe().await });
+        let closed = tasks::spawn_local(async move { consumer.unsubscribe().await });
         let committed = closed.await.unwrap_or(Ok(()));
         committed
             .map(|()| no_content())
