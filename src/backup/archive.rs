@@ -11,6 +11,7 @@ use crate::error::BackupError;
 use crate::format::{Backup, Chunk, Head, INDEX, Name, PACKS_FROM, seal, unseal};
 use crate::unused_objects::OLDER_SUBFOLDERS_MAX;
 use bytes::Bytes;
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Version};
 use futures_util::{StreamExt, stream};
@@ -141,7 +142,7 @@ impl Archive {
     pub(crate) async fn list(&self, subfolder: Option<u64>) -> Result<(BTreeSet<Name>, BTreeSet<u64>), BackupError> {
         let listed = self.0.list(&folder(subfolder)).await?;
         let names = listed.iter().filter_map(|name| Name::parse(name)).filter(|name| name.subfolder() == subfolder);
-        Ok((names.collect(), listed.iter().filter_map(|name| name.parse().ok()).collect()))
+        Ok((names.gather(), listed.iter().filter_map(|name| name.parse::<u64>().ok()).gather()))
     }
 
     /// Removes a subfolder that has outlived its last object, as in Azure's hierarchical namespace. Otherwise it would be listed

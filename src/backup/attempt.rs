@@ -17,6 +17,7 @@ use coreline_cluster::controller::credential_encryption::without_plain_secrets;
 use coreline_cluster::controller::records::encode_image;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_config::tiering::{OBJECT_BYTES, is_enabled};
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
 use futures_util::future::join_all;
 use std::cell::Cell;
@@ -101,10 +102,10 @@ impl Known {
         if backup.is_partial() {
             self.partial = Some(index);
         } else {
-            self.complete_objects = backup.chunks().map(|(_, chunk)| chunk.name).chain([index]).collect();
+            self.complete_objects = backup.chunks().map(|(_, chunk)| chunk.name).chain([index]).gather();
             (self.complete, self.partial, self.is_restorable) = (Some(index), None, true);
             self.topics.clear();
-            self.trash = image.trash().map(|(topic, trashed)| (topic.id, trashed.at_ms)).collect();
+            self.trash = image.trash().map(|(topic, trashed)| (topic.id, trashed.at_ms)).gather();
         }
         self.topics.extend(backup.chains.keys().map(|id| id.topic));
         self.published = backup.chains;
@@ -191,7 +192,7 @@ impl Driver {
         }
         // Another incarnation may have deleted a topic that this one has.
         head.deleted.retain(|id| image.topic_by_id(*id).is_none());
-        let deleted: BTreeSet<TopicId> = self.known.borrow().deleted(&image).into_iter().chain(head.deleted).collect();
+        let deleted: BTreeSet<TopicId> = self.known.borrow().deleted(&image).into_iter().chain(head.deleted).gather();
         head.additions.trashed = trash::note(self.known.borrow().trashed(&image));
         let head = Head {
             attempt: head.attempt.max(PACKS_FROM) + 1,
@@ -255,7 +256,7 @@ impl Driver {
         }
         let has_gaps = Cell::new(!gaps.is_empty());
         let copies = tasks.into_iter().map(|(broker, tasks)| self.copy_on(broker, rules, tasks, &has_gaps));
-        join_all(copies).await.into_iter().flatten().collect()
+        join_all(copies).await.into_iter().flatten().gather()
     }
 
     /// `has_gaps` is shared by all brokers: once it is set, the attempt cannot complete.
@@ -271,7 +272,7 @@ impl Driver {
             }
             let step = Step::Pack(tasks.clone(), rules.pack_attempts);
             let mut report = self.cluster.call(broker, &Call { attempt, step }, COPY_WITHIN).await;
-            let mut tasks: BTreeMap<_, _> = tasks.into_iter().map(|task| (task.id, task)).collect();
+            let mut tasks: BTreeMap<_, _> = tasks.into_iter().map(|task| (task.id, task)).gather();
             let failure = report.general_failure().cloned();
             for (id, chain, is_complete) in report.chains {
                 let Some(task) = tasks.remove(&id) else { continue };
@@ -384,7 +385,7 @@ impl Driver {
             head = Head { latest: Some(latest), deleted: Vec::new(), restore: None, ..head };
         }
         let (image, topics) = (self.cluster.image(), backup.chains.keys().map(|id| id.topic));
-        let deleted: BTreeSet<_> = topics.filter(|id| image.topic_by_id(*id).is_none()).chain(head.deleted).collect();
+        let deleted: BTreeSet<_> = topics.filter(|id| image.topic_by_id(*id).is_none()).chain(head.deleted).gather();
         head.deleted = deleted.into_iter().collect();
         (head.written_ms, head.metadata_index) = (self.rt.wall_ms(), head.metadata_index.max(metadata_index));
         self.archive.put_head(&head, Some(version)).await?.ok_or_else(|| REPLACED.to_owned())?;

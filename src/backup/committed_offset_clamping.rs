@@ -14,6 +14,7 @@ use coreline_coordinators::groups::records::{Key, OffsetCommitValue};
 use coreline_coordinators::groups::share::records::ShareKey;
 use coreline_coordinators::share_state::progress::Stored;
 use coreline_coordinators::share_state::snapshot::Snapshot;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{PartitionId, PartitionIndex};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -28,10 +29,10 @@ pub struct Limits {
 
 impl Limits {
     pub(crate) fn new(image: &ClusterImage, ends: impl IntoIterator<Item = (PartitionId, i64)>) -> Self {
-        let by_id: BTreeMap<_, _> = ends.into_iter().collect();
+        let by_id: BTreeMap<_, _> = ends.into_iter().gather();
         let named =
             |(id, end): (&PartitionId, &i64)| Some(((image.topic_by_id(id.topic)?.name.clone(), id.index.0), *end));
-        Self { by_name: Rc::new(by_id.iter().filter_map(named).collect()), by_id: Rc::new(by_id) }
+        Self { by_name: Rc::new(by_id.iter().filter_map(named).gather()), by_id: Rc::new(by_id) }
     }
 
     /// Returns the limits of the partitions that a backup could not copy.

@@ -17,6 +17,7 @@ use crate::format::{Gaps, partitions};
 use crate::messages::{Call, Ends, Phase, Quiet, Report, Step};
 use crate::transaction_hold::HOLD_MAX;
 use coreline_cluster::controller::ClusterImage;
+use coreline_formats::cold::{Gather, Order};
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::protocol::topic_name::STATE_TOPIC;
 use coreline_formats::{Error, failure};
@@ -131,9 +132,9 @@ pub(crate) async fn take(rt: &Runtime, all: &mut Participants<'_>) -> Result<Cut
     // The offsets of an earlier leader may be outdated.
     let is_current =
         |(id, ends): &(PartitionId, Ends)| image.partition(*id).is_some_and(|p| p.leader_epoch == ends.epoch);
-    let ends: BTreeMap<_, _> = before.ends.into_iter().filter(is_current).collect();
+    let ends: BTreeMap<_, _> = before.ends.into_iter().filter(is_current).gather();
     let gap = |id| (id, before.gaps.remove(&id).unwrap_or_else(|| all.silence(&image, id)));
-    let gaps: Gaps = partitions(&image).filter(|id| !ends.contains_key(id)).map(gap).collect();
+    let gaps: Gaps = partitions(&image).filter(|id| !ends.contains_key(id)).map(gap).gather();
     let first_gap = gaps.first_key_value().map(|(id, why)| format!("{}: {why}", image.partition_name(*id)));
     match first_gap.or(split.clone()) {
         Some(why) if is_strict => Err(why.into()),
@@ -143,8 +144,8 @@ pub(crate) async fn take(rt: &Runtime, all: &mut Participants<'_>) -> Result<Cut
 
 /// Checks that no commit was under way between two descriptions of the coordinators.
 fn check_quiet(image: &ClusterImage, mut before: Vec<Quiet>, mut after: Vec<Quiet>) -> Result<(), Error> {
-    before.sort_unstable();
-    after.sort_unstable();
+    before.order();
+    after.order();
     if before != after {
         return Err("a transaction was committed, or its coordinator moved, while the offsets were read".into());
     }

@@ -15,6 +15,7 @@ use coreline_cluster::settings::cluster_values;
 use coreline_config::racks::MIN_RACKS;
 use coreline_config::shared_defaults::BrokerDefaults;
 use coreline_config::{BrokerConfig, TOPIC_KEYS, broker_key, describe_topic, keys};
+use coreline_formats::cold::Gather;
 use std::collections::BTreeMap;
 
 /// Values by the name of the broker setting.
@@ -35,7 +36,7 @@ pub fn effective(config: &BrokerConfig, image: &ClusterImage) -> Defaults {
     let of_topics =
         described.filter_map(|(key, described)| Some((key.synonyms.first()?.0.to_owned(), described.value?)));
     let offsets = keys::OFFSETS_RETENTION_MINUTES;
-    of_topics.chain([(offsets.name.to_owned(), config.get(offsets).to_string())]).collect()
+    of_topics.chain([(offsets.name.to_owned(), config.get(offsets).to_string())]).gather()
 }
 
 /// Returns what a backup records of a node: the [`effective`] defaults, and the other settings of the cluster that were chosen.
@@ -53,7 +54,7 @@ fn own(config: &BrokerConfig, image: &ClusterImage) -> BrokerDefaults {
 /// Returns the settings in a backup for which a node has no value, and whose old values put no more records at risk.
 pub fn lacking(before: &Defaults, config: &BrokerConfig, image: &ClusterImage) -> Defaults {
     let own = own(config, image);
-    before.iter().filter_map(|(name, value)| Some((name.clone(), own.would_take(name, value)?))).collect()
+    before.iter().filter_map(|(name, value)| Some((name.clone(), own.would_take(name, value)?))).gather()
 }
 
 /// Returns what a restore to this many `brokers` stores for the cluster: what it must [keep](to_keep), and what the node is
@@ -99,7 +100,7 @@ pub fn differences(before: &Defaults, config: &BrokerConfig, image: &ClusterImag
 /// Returns the defaults in a backup that a restore must set, so that a node deletes no more than the old cluster.
 pub(crate) fn to_keep(before: &Defaults, config: &BrokerConfig, image: &ClusterImage) -> Defaults {
     let deleting = differences(before, config, image).into_iter().filter(Difference::deletes_more);
-    deleting.map(|difference| (difference.name, difference.before)).collect()
+    deleting.map(|difference| (difference.name, difference.before)).gather()
 }
 
 /// Sets defaults for the whole cluster.

@@ -11,6 +11,7 @@ use crate::restore_plan::Plan;
 use bytes::Bytes;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::records::decode_records;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};
 use coreline_formats::protocol::topic_name::STATE_TOPIC;
 use coreline_formats::sealed::{self, Malformed};
@@ -311,7 +312,7 @@ impl Backup {
     pub fn writes_since(&self, earlier: &Self) -> usize {
         let last = earlier.chunks().map(|(_, chunk)| chunk.name.attempt).max();
         let names = self.chunks().map(|(_, chunk)| chunk.name);
-        names.filter(|name| Some(name.attempt) > last).collect::<BTreeSet<_>>().len()
+        names.filter(|name| Some(name.attempt) > last).gather::<BTreeSet<_>>().len()
     }
 
     /// Returns the offsets of a tiered partition that its chunks bring back unchanged, and the leader epoch that it had then.

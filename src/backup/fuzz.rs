@@ -7,7 +7,8 @@ use crate::inquiries::{self, BackupState, Inquiry};
 use crate::messages::{Call, MESSAGE, Report, Step, decode, encode};
 use crate::{Kept, Limits, Plan, Point, Rebuild};
 use coreline_cluster::controller::{ClusterImage, MetadataRecord};
-use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
+use coreline_formats::cold::Gather;
+use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 use coreline_formats::log::batch::BatchBuilder;
 use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
 
@@ -39,13 +40,15 @@ pub fn fuzz(bytes: &[u8]) {
 
 /// Returns a valid input of each format for [`fuzz`].
 pub fn fuzz_seeds() -> Vec<Vec<u8>> {
-    let kept = Kept { points: vec![Point::default()], purged: [(Default::default(), 1)].into() };
+    let kept = Kept { points: vec![Point::default()], purged: [(TopicId::default(), 1)].into_iter().gather() };
     let additions = Additions { partial: Some(Default::default()), kept, ..Additions::default() };
     let head = Head { latest: Some(Default::default()), restore: Some(Plan::default()), additions, ..Head::default() };
-    let details = Some(Details { gaps: [(PartitionId::default(), "a".to_owned())].into(), ..Details::default() });
+    let details =
+        Some(Details { gaps: [(PartitionId::default(), "a".to_owned())].into_iter().gather(), ..Details::default() });
     let packed = Chunk { name: Name::of_pack(PACKS_FROM, PackKind::Fresh, 0), position: 3, ..Chunk::default() };
     let chain = Chain { chunks: vec![Chunk::default(), packed], ..Chain::default() };
-    let backup = Backup { chains: [(PartitionId::default(), chain)].into(), details, ..Backup::default() };
+    let backup =
+        Backup { chains: [(PartitionId::default(), chain)].into_iter().gather(), details, ..Backup::default() };
     let call = Call { attempt: 1, step: Step::Pack(Vec::new(), 1) };
     let sealed = [seal(HEAD, &head), seal(INDEX, &backup), encode(&call), encode(&Report::failed("a".to_owned()))];
     let batch = BatchBuilder::default().push(5, Some(&[0, 2, 0, 0]), Some(b"a")).build(Offset(1), LeaderEpoch(0));

@@ -8,6 +8,7 @@ use crate::error::BackupError;
 use crate::format::{Backup, Chunk, Name};
 use bytes::Bytes;
 use coreline_formats::Error;
+use coreline_formats::cold::Order;
 use futures_util::future::{Either, ready};
 use futures_util::{Stream, StreamExt, TryStreamExt, poll, stream};
 use std::ops::Range;
@@ -30,7 +31,7 @@ type Read = Result<Bytes, Error>;
 /// Returns the requests of a window: each a span of an object, with the numbers of its chunks.
 fn requests(window: &[Chunk]) -> Vec<(Range<u64>, Vec<usize>)> {
     let mut numbers = Vec::from_iter(0..window.len());
-    numbers.sort_by_key(|number| (window[*number].name, window[*number].position));
+    numbers.order_by_key(|number| (window[*number].name, window[*number].position));
     let is_near = |a: &usize, b: &usize| {
         let (a, b) = (&window[*a], &window[*b]);
         a.name == b.name && b.position.saturating_sub(a.span().end) <= GAP_BYTES_MAX
@@ -97,7 +98,7 @@ impl Archive {
         };
         let mut all =
             stream::iter(requests(window)).map(request).buffer_unordered(REQUESTS_OF_A_WINDOW).try_concat().await?;
-        all.sort_unstable_by_key(|(number, _)| *number);
+        all.order_by_key(|(number, _)| *number);
         Ok(all.into_iter().map(|(_, read)| read).collect())
     }
 }

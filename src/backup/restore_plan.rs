@@ -13,6 +13,7 @@ use coreline_cluster::controller::required_levels::REQUIRED;
 use coreline_cluster::controller::voters::{Voter, first_voter_id, voter_id};
 use coreline_cluster::controller::{ClusterImage, ConfigResource, MetadataRecord, PartitionImage, topic_cores};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, TopicId};
 use coreline_formats::log::partition_metadata::encode_id;
 use serde::{Deserialize, Serialize};
@@ -39,7 +40,7 @@ pub struct Nodes {
 impl Nodes {
     /// Returns the ids of all nodes.
     pub fn ids(&self) -> BTreeSet<BrokerId> {
-        self.brokers.keys().chain(self.controllers.keys()).copied().collect()
+        self.brokers.keys().chain(self.controllers.keys()).copied().gather()
     }
 }
 

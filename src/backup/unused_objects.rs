@@ -15,6 +15,7 @@ use crate::driver::Driver;
 use crate::error::BackupError;
 use crate::format::{Chunk, Name, PACKS_FROM, SUBFOLDER_ATTEMPTS, SUBFOLDERS_FROM, subfolder_of};
 use crate::kept::Kept;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::TopicId;
 use coreline_io::Monotonic;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -103,13 +104,13 @@ impl Driver {
     /// Lists all objects that were written after the attempt `checked` and up to `attempt`, and some older ones.
     pub(crate) async fn list(&self, checked: u64, attempt: u64) -> Result<Listing, BackupError> {
         let (newest, mut listing) = (subfolder_of(checked.saturating_add(1)), Listing::default());
-        let mut recent = BTreeSet::from([newest, subfolder_of(attempt)]);
+        let mut recent: BTreeSet<u64> = [newest, subfolder_of(attempt)].into_iter().gather();
         let is_far = attempt.abs_diff(checked) > SUBFOLDER_ATTEMPTS;
         let is_due = attempt.is_multiple_of(SUBFOLDER_ATTEMPTS) || self.findings.borrow().to_list.is_empty();
         let mut older = None;
         if attempt < PACKS_FROM || is_far || is_due {
             let (names, mut subfolders) = self.archive.list(None).await?;
-            listing = Listing { names, folders: [None].into(), existing: Some(subfolders.clone()) };
+            listing = Listing { names, folders: [None].into_iter().gather(), existing: Some(subfolders.clone()) };
             recent = subfolders.split_off(&newest);
             older = Some(subfolders);
         }
@@ -194,7 +195,7 @@ impl Driver {
             let is_after_oldest = kept.points.first().is_some_and(|oldest| oldest.index.attempt < name.attempt);
             is_concerned && !unused.contains(name) && (name.is_pack() || is_after_oldest && spare.contains(name))
         };
-        let purged = self.purge(kept, listing.names.iter().copied().filter(is_purged).collect()).await;
+        let purged = self.purge(kept, listing.names.iter().copied().filter(is_purged).gather()).await;
         match &purged {
             Ok(unnamed) => {
                 unused.extend(unnamed.intersection(&spare));
@@ -223,7 +224,7 @@ impl Driver {
             Some(self.known.borrow().complete_objects.clone())
         } else {
             let chunks = self.needed_by(kept, index).await?;
-            chunks.map(|chunks| chunks.iter().map(|chunk| chunk.name).chain([index]).collect())
+            chunks.map(|chunks| chunks.iter().map(|chunk| chunk.name).chain([index]).gather())
         };
         let Some(before) = found.oldest.replace(Oldest { index, names, is_outdated: false }) else {
             return Ok(BTreeSet::new());

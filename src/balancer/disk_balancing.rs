@@ -4,6 +4,7 @@ use super::imbalance_penalty::{BYTES_FLOOR, Tally};
 use super::model::{Broker, Mobility, Model, Partition, Role};
 use super::{DiskMove, Tolerance};
 use coreline_cluster::controller::balancing::Reason;
+use coreline_formats::cold::Order;
 use std::cmp::Reverse;
 
 /// A broker that gains or loses replicas waits for a later plan: it chooses the disks of its new replicas itself.
@@ -29,7 +30,7 @@ fn even_out_broker(
     disks.iter().enumerate().for_each(|(at, disk)| tally.add(at, disk.used));
     let on_disks = usable.iter().flat_map(|disk| disks[*disk].replicas.iter().map(|at| (*disk, &partitions[*at])));
     let mut left: Vec<(usize, &Partition)> = on_disks.filter(|(_, p)| p.mobility == Mobility::Free).collect();
-    left.sort_by_key(|(_, partition)| Reverse(partition.bytes));
+    left.order_by_key(|(_, partition)| Reverse(partition.bytes));
     // First the largest ones that take no disk past its share, then the smallest ones that do.
     for may_overshoot in [false, true] {
         left.retain(|(from, Partition { id: partition, bytes, .. })| {

@@ -6,6 +6,7 @@ use super::move_constraints::Placement;
 use super::{DiskMove, Goal, Loads};
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::balancing::Reason;
+use coreline_formats::cold::{Gather, Order};
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::protocol::replica_loads::ReplicaRow;
 use std::cmp::Reverse;
@@ -20,9 +21,11 @@ pub(super) fn replace_replicas(
 ) -> Vec<String> {
     let model = &placement.model;
     // A broker reports only the replicas that it can read.
-    let of_broker = |id: &BrokerId| Some((*id, loads.get(id)?.replicas.iter().map(ReplicaRow::partition).collect()));
+    let of_broker = |id: &BrokerId| {
+        Some((*id, loads.get(id)?.replicas.iter().map(ReplicaRow::partition).gather::<BTreeSet<PartitionId>>()))
+    };
     let readable: BTreeMap<BrokerId, BTreeSet<PartitionId>> =
-        goal.with_dead_disks.iter().filter_map(of_broker).collect();
+        goal.with_dead_disks.iter().filter_map(of_broker).gather();
     let is_on_dead_disk = |broker: BrokerId, id: PartitionId| {
         readable.get(&broker).is_some_and(|readable| !readable.contains(&id))
             && image.partition(id).is_some_and(|known| !known.isr.contains(&broker))
@@ -39,7 +42,7 @@ pub(super) fn replace_replicas(
         }
     }
     // The small ones fill the gaps that the large ones leave.
-    leaving.sort_by_key(|(at, ..)| Reverse(model.partitions[*at].bytes));
+    leaving.order_by_key(|(at, ..)| Reverse(model.partitions[*at].bytes));
     // By broker and cause: the first partition, and their number.
     let mut stuck: BTreeMap<(usize, &str), (usize, usize)> = BTreeMap::new();
     for (at, from, reason) in leaving {
@@ -119,7 +122,7 @@ pub(super) fn relieve_disks(placement: &mut Placement, disk_moves: &mut Vec<Disk
             }
             let mut left = model.brokers[broker].disks[disk].replicas.clone();
             left.retain(|at| model.partitions[*at].bytes > 0);
-            left.sort_by_key(|at| Reverse(model.partitions[*at].bytes));
+            left.order_by_key(|at| Reverse(model.partitions[*at].bytes));
             // First the largest ones that are needed as a whole, then the smallest ones that are not.
             left.retain(|at| {
                 let is_needed = placement.model.partitions[*at].bytes <= -room(placement, low);

@@ -5,6 +5,7 @@ use super::{Goal, Loads};
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::balancing::Reason;
 use coreline_cluster::controller::commands::Move;
+use coreline_formats::cold::{Gather, Order};
 use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
 use coreline_formats::protocol::replica_loads::ReplicaLoadsResponse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -104,7 +105,7 @@ pub(super) struct Model {
 impl Model {
     pub(super) fn new(image: &ClusterImage, loads: &Loads, goal: &Goal) -> Self {
         let removed = image.removed_brokers().filter(|id| image.replica_count(*id) > 0);
-        let ids: BTreeSet<BrokerId> = image.brokers.keys().copied().chain(removed).collect();
+        let ids: BTreeSet<BrokerId> = image.brokers.keys().copied().chain(removed).gather();
         let racks = RackRules::new(image, &ids);
         let broker = |id: &BrokerId| {
             let rack = racks.rack(ids.range(..id).count());
@@ -229,7 +230,7 @@ impl Model {
         };
         let mut moves: Vec<Move> = self.partitions.iter().filter_map(of_partition).collect();
         // Lost redundancy first.
-        moves.sort_by_key(|planned| (!planned.reason.is_repair(), planned.reason.is_optional()));
+        moves.order_by_key(|planned| (!planned.reason.is_repair(), planned.reason.is_optional()));
         moves
     }
 

@@ -6,6 +6,7 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::balancing::Mode;
 use coreline_cluster::controller::commands::Move;
 use coreline_config::BalanceSettings;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::protocol::balance::Scope;
 use std::collections::{BTreeMap, BTreeSet};
@@ -183,13 +184,13 @@ impl Memory {
         let holds = is_running || scope != Scope::Balance;
         let is_dead = |disks: &OfflineDisks| is_automatic && now.saturating_sub(disks.since) >= settings.repair_after;
         Goal {
-            with_dead_disks: self.offline_disks.iter().filter(|(_, disks)| is_dead(disks)).map(|(id, _)| *id).collect(),
+            with_dead_disks: self.offline_disks.iter().filter(|(_, disks)| is_dead(disks)).map(|(id, _)| *id).gather(),
             decommission: (scope == Scope::Decommission).then_some(broker),
-            gone: expired.into_iter().chain(image.removed_brokers().filter(|_| replaces_removed)).collect(),
+            gone: expired.into_iter().chain(image.removed_brokers().filter(|_| replaces_removed)).gather(),
             relieves_disks: is_automatic || tolerance.is_some(),
             disk_percent: settings.disk_percent,
             tolerance,
-            held: self.held.keys().copied().filter(|_| holds).collect(),
+            held: self.held.keys().copied().filter(|_| holds).gather(),
             ..Goal::default()
         }
     }

@@ -3,6 +3,7 @@
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::leader_racks::LeaderRacks;
 use coreline_cluster::controller::rack_spread::RackSpread;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +24,7 @@ impl RackRules {
     pub(super) fn new(image: &ClusterImage, brokers: &BTreeSet<BrokerId>) -> Self {
         let rack = |id: &BrokerId| image.brokers.get(id).and_then(|broker| broker.rack.as_deref());
         let spread = RackSpread::of(brokers.iter().map(rack));
-        let racks: BTreeSet<_> = brokers.iter().map(|id| spread.rack(rack(id))).collect();
+        let racks: BTreeSet<_> = brokers.iter().map(|id| spread.rack(rack(id))).gather();
         let (mut positions, mut ranks) = (BTreeMap::new(), Vec::new());
         let of_topics = image.topics().map(|topic| {
             let preferred = LeaderRacks::of_topic(image, topic);

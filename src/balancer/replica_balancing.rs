@@ -7,6 +7,7 @@
 use super::model::{Mobility, Partition};
 use super::move_constraints::{Amount, Placement};
 use coreline_cluster::controller::balancing::Reason;
+use coreline_formats::cold::Order;
 use coreline_formats::ids::mix;
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -99,7 +100,7 @@ impl Search {
         let mut search =
             Self { candidates: vec![Vec::new(); brokers], cursors: vec![0; brokers], of_topics: HashMap::new() };
         let mut order: Vec<usize> = (0..model.partitions.len()).collect();
-        order.sort_unstable_by_key(|at| mix(*at as u64));
+        order.order_by_key(|at| mix(*at as u64));
         for at in order {
             model.partitions[at].replicas.iter().for_each(|broker| search.add(at, &model.partitions[at], *broker));
         }
@@ -126,7 +127,7 @@ impl Search {
         let (mut exhausted, mut moves) = (vec![false; brokers * brokers], 0);
         loop {
             let (tally, before) = (placement.tally(amount), moves);
-            members.sort_by_key(|broker| tally.surplus(*broker));
+            members.order_by_key(|broker| tally.surplus(*broker));
             let donors: Vec<usize> = members.iter().rev().copied().take_while(|b| tally.surplus(*b) > 0).collect();
             // Each receiver takes one replica per round, beginning at a donor of its own, so that all advance together.
             for (rank, to) in members.iter().copied().enumerate() {

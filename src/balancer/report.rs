@@ -5,6 +5,7 @@ use coreline_cluster::controller::balancing::Mode;
 use coreline_cluster::controller::broker_sessions::DiskState;
 use coreline_cluster::controller::elections::displaced;
 use coreline_cluster::controller::{ClusterImage, PartitionImage};
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::protocol::balance::{Appended, BrokerRow, DescribeBalanceResponse, MoveRow, Moves};
 use coreline_formats::protocol::replica_loads::ReplicaRow;
@@ -91,17 +92,17 @@ fn brokers(image: &ClusterImage, loads: &Loads) -> Vec<BrokerRow> {
         }
     };
     let others = image.removed_brokers().chain(image.balancing.modes.keys().copied()).filter(is_listed);
-    image.brokers.keys().copied().chain(others).collect::<BTreeSet<_>>().into_iter().map(describe).collect()
+    image.brokers.keys().copied().chain(others).gather::<BTreeSet<_>>().into_iter().map(describe).collect()
 }
 
 /// Returns the moves in progress, and what the listed reassignments among them wait for.
 fn moving(image: &ClusterImage, loads: &Loads, plan: &Plan) -> (Moves, Vec<String>) {
     let all =
         image.topics().flat_map(|topic| topic.partitions.iter().enumerate().map(|(at, p)| (topic.partition_id(at), p)));
-    let reassigning: BTreeMap<PartitionId, &PartitionImage> = all.filter(|(_, p)| p.is_reassigning()).collect();
+    let reassigning: BTreeMap<PartitionId, &PartitionImage> = all.filter(|(_, p)| p.is_reassigning()).gather();
     let replicas = || loads.iter().flat_map(|(broker, load)| load.replicas.iter().map(move |row| (*broker, row)));
     let of_reassigning = replicas().filter(|(_, row)| reassigning.contains_key(&row.partition()));
-    let rows: BTreeMap<_, _> = of_reassigning.map(|(broker, row)| ((row.partition(), broker), *row)).collect();
+    let rows: BTreeMap<_, _> = of_reassigning.map(|(broker, row)| ((row.partition(), broker), *row)).gather();
     let (mut moves, mut waits) = (Moves::default(), Vec::new());
     for (id, partition) in reassigning {
         let from: Vec<BrokerId> =

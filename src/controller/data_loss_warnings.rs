@@ -3,6 +3,7 @@
 use coreline_cluster::controller::elections::NO_LEADER;
 use coreline_cluster::controller::partition_names::in_words;
 use coreline_cluster::controller::{ClusterImage, MetadataRecord, PartitionImage};
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use std::collections::BTreeSet;
 
@@ -28,7 +29,7 @@ impl LostRecords {
             }
             _ => None,
         };
-        let ended: BTreeSet<BrokerId> = records.iter().filter_map(ended).collect();
+        let ended: BTreeSet<BrokerId> = records.iter().filter_map(ended).gather();
         let serves = |id: BrokerId| before.is_active(id) && !ended.contains(&id);
         // A new feature level and the reversal of a mirror mark partitions without any election.
         let only_marks = records

@@ -8,6 +8,7 @@ use coreline_cluster::controller::mirrors::Copied;
 use coreline_cluster::controller::security::SecurityChange;
 use coreline_cluster::controller::{ClusterImage, MetadataRecord};
 use coreline_config::BrokerConfig;
+use coreline_formats::cold::Gather;
 use coreline_security::acl_binding::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind, WILDCARD};
 use coreline_security::acl_matching::{Acls, Verdict, address};
 use coreline_security::authorizer::AuthorizerRules;
@@ -72,7 +73,7 @@ pub(crate) fn open_without_acl(listing: &Cluster, is_declared_open: bool) -> BTr
     let is_limited =
         !allows(listing.operations, Operation::Alter) || topics.clone().any(|(_, topic)| !may_do_all(topic.operations));
     let open = topics.filter(|(_, topic)| is_declared_open || is_limited && may_do_all(topic.operations));
-    open.map(|(name, _)| name.as_str()).collect()
+    open.map(|(name, _)| name.as_str()).gather()
 }
 
 impl Guard {
@@ -90,7 +91,7 @@ impl Guard {
     /// principal that this cluster has itself given that permission.
     pub(crate) fn locked_out(&self, image: &ClusterImage, after: &Acls) -> Option<String> {
         let before = &image.security.acls;
-        let copied: BTreeSet<&Copied> = image.mirrors.all_copies().collect();
+        let copied: BTreeSet<&Copied> = image.mirrors.all_copies().gather();
         let nodes =
             self.nodes.iter().map(|node| (node.clone().unwrap_or_else(unnamed), None, Operation::ClusterAction));
         let mut needs: Vec<_> = nodes.collect();

@@ -10,6 +10,7 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::applications::{Application, EVERYONE, Moved, first_name, only_reads};
 use coreline_cluster::controller::mirrors::{Copied, Link, LinkState, MirroredTopic, TopicState};
 use coreline_config::share_keys::DEAD_LETTER_TOPIC;
+use coreline_formats::cold::Gather;
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_formats::{Error, failure};
 use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind, WILDCARD};
@@ -57,12 +58,12 @@ impl Surroundings {
             let is_read = self.groups.get(group).is_some_and(|facts| facts.offsets.contains_key(*topic));
             groups.contains(group) && !(is_changelog && is_read)
         };
-        self.topics.iter().filter(is_internal).cloned().collect()
+        self.topics.iter().filter(is_internal).cloned().gather()
     }
 
     /// Returns the topics that some groups read.
     pub(crate) fn read_by(&self, groups: &BTreeSet<String>) -> BTreeSet<String> {
-        groups.iter().filter_map(|id| self.groups.get(id)).flat_map(|facts| facts.offsets.keys().cloned()).collect()
+        groups.iter().filter_map(|id| self.groups.get(id)).flat_map(|facts| facts.offsets.keys().cloned()).gather()
     }
 }
 
@@ -109,7 +110,7 @@ impl Move {
         {
             return Err("Expected the name of one group, user or transactional id, found '*' or nothing.".into());
         }
-        let (topics, users) = (topics.iter().cloned().collect(), users.iter().map(|user| principal(user)).collect());
+        let (topics, users) = (topics.iter().cloned().gather(), users.iter().map(|user| principal(user)).gather());
         let mut named = Application { topics, groups, users, client_ids, transactional_ids, ..Application::default() };
         if named == Application::default() {
             return Ok(None);
@@ -146,7 +147,7 @@ impl Move {
             .topics_of(name)
             .filter(|(_, topic)| matches!(topic.state, TopicState::Mirroring | TopicState::Stopped(_)));
         let topics = pending.filter_map(|(id, _)| Some(image.topic_by_id(id)?.name.to_string()));
-        let topics: BTreeSet<String> = topics.filter(|topic| !is_registry_topic(topic)).collect();
+        let topics: BTreeSet<String> = topics.filter(|topic| !is_registry_topic(topic)).gather();
         (is_due && !topics.is_empty())
             .then(|| Self { named: Application { topics, ..Application::default() }, ..Self::default() })
     }
@@ -181,7 +182,7 @@ impl Move {
             (copies_group(link, group) && !moved.has(ResourceKind::Group, group))
                 .then(|| (group.to_string(), (topic.clone(), copy.link.clone())))
         });
-        found.collect()
+        found.gather()
     }
 
     /// Adds the internal topics and the dead-letter topics that a link mirrors.
@@ -322,7 +323,7 @@ impl Move {
         let found = topics.iter().filter_map(|topic| of_same_source(image, link, topic));
         let found =
             found.filter(|(topic, by)| topic.link != link && groups.iter().any(|group| copies_group(by, group)));
-        found.map(|(topic, _)| topic.link.clone()).collect()
+        found.map(|(topic, _)| topic.link.clone()).gather()
     }
 
     /// Returns the groups that read the topics without being named: those that are taken along, and those that are left behind.
@@ -341,7 +342,7 @@ impl Move {
             ends.is_some_and(|ends| (0..).zip(ends).all(|(index, end)| offsets.get(&index).unwrap_or(&0) >= end))
         };
         let has_state_there = |id: &String| {
-            let mut internal = around.internal_topics(&BTreeSet::from([id.clone()]));
+            let mut internal = around.internal_topics(&[id.clone()].into_iter().gather());
             internal.extend(dead_letter_topic(image, id).filter(|topic| around.topics.contains(*topic)).cloned());
             internal.difference(&self.named.topics).any(|topic| !moved.has(ResourceKind::Topic, topic))
         };
@@ -395,7 +396,7 @@ impl Move {
         application.reads = &around.read_by(&application.groups) - &application.topics;
         let acls: Vec<&Acl> = image.security.acls.iter().collect();
         let sides = Sides::new(&application, &moved, around);
-        application.prefixes = acls.iter().filter_map(|acl| sides.own_prefix(acl, &application, around)).collect();
+        application.prefixes = acls.iter().filter_map(|acl| sides.own_prefix(acl, &application, around)).gather();
         let mut advice = sides.add_users(&acls, &moved, &mut application);
         advice.extend(self.stuck_letters(image, name, around));
         for id in along {
@@ -603,7 +604,7 @@ impl Sides {
                 let more = if acl.pattern == PatternKind::Prefixed { "*" } else { "" };
                 format!("{} {}{more}", acl.resource.name().to_lowercase(), acl.name)
             };
-            let names = first_few(&Vec::from_iter(acls.iter().map(name).collect::<BTreeSet<_>>()), ", ");
+            let names = first_few(&Vec::from_iter(acls.iter().map(name).gather::<BTreeSet<_>>()), ", ");
             let effect = if application.users.contains(user) {
                 "Those ACLs move with it. If the application uses these, add them with --topic or --group"
             } else {

@@ -11,6 +11,7 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::commands::SourceSecurity;
 use coreline_cluster::controller::mirrors::applications::first_name;
 use coreline_cluster::controller::mirrors::{Copied, LinkState, left_behind, moved_from};
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use coreline_security::Acl;
 use coreline_security::acl_binding::{PatternKind, Permission, ResourceKind};
@@ -36,7 +37,7 @@ pub(crate) struct Copies {
 impl Copies {
     /// Returns what this cluster has copied from the one with this id.
     pub(crate) fn of(image: &ClusterImage, cluster_id: &str) -> Self {
-        let held_by = |holder: String| image.mirrors.copies_of(&holder).cloned().collect();
+        let held_by = |holder: String| image.mirrors.copies_of(&holder).cloned().gather();
         let mut copies = Self {
             echoes: held_by(left_behind(cluster_id)),
             handed_over: held_by(moved_from(cluster_id)),

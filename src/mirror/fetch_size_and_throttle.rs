@@ -1,5 +1,6 @@
 //! How fast a mirror fetches: the size of a fetch that the link can carry, and each shard's share of the throttle.
 
+use coreline_formats::cold::Order;
 use std::time::Duration;
 
 /// The least that a fetch asks for.
@@ -60,7 +61,7 @@ pub(crate) const UNLIMITED: u64 = u64::MAX;
 /// ```
 pub(crate) fn shares(throttle: u64, demands: &[u64]) -> Vec<u64> {
     let mut order: Vec<usize> = (0..demands.len()).filter(|at| demands[*at] > 0).collect();
-    order.sort_by_key(|at| demands[*at]);
+    order.order_by_key(|at| demands[*at]);
     let count = order.len().max(1) as u64;
     let (mut shares, mut left) = (vec![0; demands.len()], throttle);
     for (served, at) in (0..).zip(&order) {

@@ -2,6 +2,7 @@
 //! the members of roles nor the settings about groups, so it compares those.
 
 use crate::first_few;
+use coreline_formats::cold::Gather;
 use coreline_security::Acl;
 use coreline_security::acl_binding::{Permission, WILDCARD};
 use coreline_security::roles::{CLAIM, ENABLE, Roles};
@@ -21,7 +22,7 @@ pub(crate) struct EnabledRoles {
 impl EnabledRoles {
     /// Returns `None` while groups are disabled.
     pub(crate) fn of(roles: &Roles) -> Option<Self> {
-        let members = || roles.memberships().map(|(role, user)| (role.to_owned(), user.to_owned())).collect();
+        let members = || roles.memberships().map(|(role, user)| (role.to_owned(), user.to_owned())).gather();
         roles.are_enabled().then(|| Self { claim: roles.claim().to_owned(), members: members() })
     }
 }
@@ -49,7 +50,7 @@ pub(crate) struct Differences {
 
 fn groups_with(acls: &BTreeSet<Acl>, permission: Permission) -> BTreeSet<&str> {
     let found = acls.iter().filter(|acl| acl.permission == permission && acl.principal.is_group());
-    found.map(|acl| acl.principal.name.as_str()).collect()
+    found.map(|acl| acl.principal.name.as_str()).gather()
 }
 
 fn names(groups: &BTreeSet<&str>) -> String {

@@ -4,6 +4,7 @@ use super::reversal;
 use super::states::Row;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::{Link, LinkDetails, LinkState, TopicState};
+use coreline_formats::cold::{Gather, Order};
 use coreline_formats::protocol::mirror::{Appended, MirrorRow, PartitionRow, Progress, TopicRow, partition_state};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -14,8 +15,8 @@ const PROBLEMS_MAX: usize = 20;
 /// Describes a link. It has nothing of the security settings.
 pub fn describe(image: &ClusterImage, name: &str, link: &Link, progress: Progress) -> MirrorRow {
     let Progress { partitions, written_at_source, mut problems } = progress;
-    let mut reported: BTreeMap<_, _> = partitions.into_iter().map(|(id, row)| ((id, row.index), row)).collect();
-    let written: BTreeMap<_, _> = written_at_source.into_iter().collect();
+    let mut reported: BTreeMap<_, _> = partitions.into_iter().map(|(id, row)| ((id, row.index), row)).gather();
+    let written: BTreeMap<_, _> = written_at_source.into_iter().gather();
     let topics = image.mirrors.topics_of(name).filter_map(|(id, mirrored)| {
         let local = image.topic_by_id(id)?;
         let written_at_source = written.get(&id.0).copied().unwrap_or(0);
@@ -56,7 +57,7 @@ pub fn describe(image: &ClusterImage, name: &str, link: &Link, progress: Progres
         Some(TopicRow { name, state, note, written_at_source, set_aside, partitions: partitions.collect() })
     });
     let mut topics: Vec<TopicRow> = topics.collect();
-    topics.sort_by(|a, b| a.name.cmp(&b.name));
+    topics.order_by(|a, b| a.name.cmp(&b.name));
     problems.sort();
     problems.dedup();
     problems.truncate(PROBLEMS_MAX);
@@ -97,7 +98,7 @@ pub(crate) fn details(image: &ClusterImage, rows: &[MirrorRow], states: &[Row]) 
     };
     let of = |link: &Link| Details { link: of(link), states: states.to_vec() };
     let all: BTreeMap<_, _> =
-        rows.iter().filter_map(|row| Some((&row.name, of(image.mirrors.links.get(&row.name)?)))).collect();
+        rows.iter().filter_map(|row| Some((&row.name, of(image.mirrors.links.get(&row.name)?)))).gather();
     Appended(if all.is_empty() {
         Default::default()
     } else {

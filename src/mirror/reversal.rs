@@ -21,6 +21,7 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::commands::ReversedTopic;
 use coreline_cluster::controller::mirrors::{MirroredTopic, Rewind, TopicState, moved_from};
 use coreline_config::deletion::is_protected;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_formats::log::local_schema_logs::{LocalLog, is_local_log};
 use coreline_formats::log::schema_ids;
@@ -50,7 +51,7 @@ pub(crate) fn reversible(
     source: &Cluster,
     origins: &[Origin],
 ) -> (Vec<ReversedTopic>, Vec<String>) {
-    let origins: BTreeMap<_, _> = origins.iter().map(|origin| (origin.id, origin)).collect();
+    let origins: BTreeMap<_, _> = origins.iter().map(|origin| (origin.id, origin)).gather();
     let (mut topics, mut refusals) = (Vec::new(), Vec::new());
     // A local log has one writer, so there is nothing to rewind. Beside one, `_schemas` is still needed by the applications here.
     let has_log = source.topics.keys().filter_map(|name| LocalLog::parse(name)).any(|log| log.is_of(&source.id));
@@ -76,7 +77,7 @@ pub(crate) fn reversible(
         };
         refusals.push(format!("{name} is not reversed: {why}"));
     }
-    let reversed: BTreeSet<TopicId> = topics.iter().map(|topic| topic.id).collect();
+    let reversed: BTreeSet<TopicId> = topics.iter().map(|topic| topic.id).gather();
     let mut writable = image.visible_topics().filter(|topic| image.mirrors.read_only(topic.id).is_none());
     if has_log
         && writable.any(|topic| {

@@ -6,6 +6,7 @@ use super::topic_selection::Selection;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::schemas::{local_logs, own_log};
 use coreline_cluster::controller::mirrors::{Link, LinkState};
+use coreline_formats::cold::Gather;
 use coreline_formats::log::local_schema_logs::LocalLog;
 use coreline_formats::log::schema_ids::{TOPIC, is_registry_topic};
 use std::collections::BTreeSet;
@@ -38,7 +39,7 @@ pub(crate) fn note_on_exclusion(selection: &Selection) -> Option<String> {
 
 /// Returns why the registry here cannot use the local logs of a source.
 pub(crate) fn unusable_logs(image: &ClusterImage, selection: &Selection, source: &Cluster) -> Option<String> {
-    let mut logs: BTreeSet<LocalLog> = selection.topics(source).filter_map(|(name, _)| LocalLog::parse(name)).collect();
+    let mut logs: BTreeSet<LocalLog> = selection.topics(source).filter_map(|(name, _)| LocalLog::parse(name)).gather();
     logs.first()?;
     logs.extend(local_logs(image));
     let (one, other) =

@@ -1,6 +1,7 @@
 //! Reads the topics, settings, ACLs and quotas in the responses of a source.
 
 use coreline_config::{Endpoint, validate_topic};
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind};
 use coreline_security::quota::{EntityPart, QuotaEntity, QuotaKey, QuotaLimit};
@@ -113,8 +114,8 @@ impl Cluster {
         });
         Self {
             id: response.cluster_id.as_deref().unwrap_or_default().to_owned(),
-            brokers: brokers.collect(),
-            topics: topics.collect(),
+            brokers: brokers.gather(),
+            topics: topics.gather(),
             operations: response.cluster_authorized_operations,
         }
     }
@@ -160,7 +161,7 @@ impl Settings {
             let is_set = config.config_source != DEFAULT_CONFIG || ALWAYS_COPIED.contains(&key.as_str());
             match config.value.as_deref().filter(|_| is_set).map(str::to_owned) {
                 None => drop(settings.followed.insert(key, None)),
-                Some(value) if validate_topic(&[(key.clone(), value.clone())].into()).is_ok() => {
+                Some(value) if validate_topic(&[(key.clone(), value.clone())].into_iter().gather()).is_ok() => {
                     settings.followed.insert(key, Some(value));
                 }
                 Some(value) => settings.unsupported.push(format!("{key}={value}")),
@@ -190,7 +191,7 @@ pub(crate) fn read_acls(response: &DescribeAclsResponse) -> Result<BTreeSet<Acl>
         };
         acl().ok_or_else(|| failure!("an ACL of {} on {} is not supported", entry.principal, resource.resource_name))
     })
-    .collect()
+    .try_gather()
 }
 
 /// Reads the quotas of the kinds that Coreline has.

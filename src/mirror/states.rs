@@ -19,6 +19,7 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::applications::{Moved, WholePromotions};
 use coreline_cluster::controller::mirrors::{Copied, Link, LinkState, MirroredTopic, TopicState};
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_security::Acl;
 use coreline_security::acl_binding::{PatternKind, Permission, ResourceKind};
@@ -171,7 +172,7 @@ impl<'a> States<'a> {
             copies.extend(topics.filter_map(|(id, topic)| Some((&*image.topic_by_id(id)?.name, &**topic))));
         }
         let stopped = copies.iter().filter(|(_, copy)| matches!(copy.state, TopicState::Stopped(_)));
-        let stopped = stopped.map(|(name, _)| *name).collect();
+        let stopped = stopped.map(|(name, _)| *name).gather();
         let (moved, promotions) = (image.mirrors.moved(source), WholePromotions::of(image, source, &BTreeSet::new()));
         Ok(Self { image, links, positions, moved, promotions, copies, stopped })
     }
@@ -309,7 +310,7 @@ impl<'a> States<'a> {
             items.extend(application.groups.iter().cloned().map(Item::Group));
         }
         items.extend(self.image.mirrors.copies_of(name).cloned().map(Item::Right));
-        items.into_iter().map(|item| (item, Finding::Nothing)).collect()
+        items.into_iter().map(|item| (item, Finding::Nothing)).gather()
     }
 
     pub(crate) fn table<'i>(&self, items: impl IntoIterator<Item = (&'i Item, &'i Finding)>) -> Vec<Row> {

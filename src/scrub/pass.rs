@@ -4,6 +4,7 @@ use crate::checkpoint::Progress;
 use crate::findings::Findings;
 use crate::replicas::local_bytes;
 use coreline_config::keys::SCRUB_INTERVAL_MS;
+use coreline_formats::cold::Order;
 use coreline_formats::ids::PartitionId;
 use coreline_jobs::{Job, Kind};
 use coreline_store::Verified;
@@ -59,7 +60,7 @@ async fn verify_all(
     );
     let mut ids = findings.replicas("").await;
     ids.retain(|id| next.is_none_or(|(first, _)| first <= *id));
-    ids.sort_unstable();
+    ids.order();
     let mut total = 0;
     for id in &ids {
         total += REPLICA_BYTES + local_bytes(shard, *id).await;

@@ -10,6 +10,7 @@
 use super::progress::Stored;
 use super::snapshot::{Snapshot, UNFINISHED_MAX, Unfinished};
 use bytes::Bytes;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::wire::{DecodeError, Reader};
 use std::collections::{BTreeMap, BTreeSet};
@@ -117,7 +118,7 @@ impl State {
     fn snapshot(&self) -> Snapshot {
         let edges = self.ranges.iter().flat_map(|range| [range.first, range.last + 1]);
         let (mut snapshot, mut count) = (Snapshot::at(self.start), 0);
-        for next in edges.filter(|edge| *edge > self.start).collect::<BTreeSet<_>>() {
+        for next in edges.filter(|edge| *edge > self.start).gather::<BTreeSet<_>>() {
             let first = snapshot.end;
             let covering = || self.ranges.iter().filter(|range| (range.first..=range.last).contains(&first));
             if !covering().any(|range| range.is_finished) {

@@ -1,6 +1,7 @@
 //! The metrics of share groups.
 
 use crate::record_delivery_state::Outcomes;
+use coreline_formats::cold::{Gather, Order};
 use coreline_monitoring::metrics::{Family, Page};
 use coreline_node::metrics::Metrics;
 use std::cmp::Reverse;
@@ -84,7 +85,7 @@ impl Metrics for ShareReport {
             *sum = [sum[0] + each.lag, sum[1] + each.unfinished, sum[2] + each.dead];
         }
         let mut sums: Vec<_> = sums.into_iter().collect();
-        sums.sort_by_key(|(_, [lag, ..])| Reverse(*lag));
+        sums.order_by_key(|(_, [lag, ..])| Reverse(*lag));
         for ((group, topic), [lag, unfinished, dead]) in sums.into_iter().take(SERIES_MAX) {
             let labels = [("group", group), ("topic", topic)];
             page.whole(Family::ShareLag, &labels, lag as u64);
@@ -97,9 +98,9 @@ impl Metrics for ShareReport {
 
 fn put_backlogs<'a>(page: &mut Page, all: impl Iterator<Item = &'a BacklogReport>) {
     // For a moment after its coordinator has moved to another core, two shards report a group.
-    let distinct: BTreeMap<_, _> = all.map(|each| ((&each.group, &each.topic), each)).collect();
+    let distinct: BTreeMap<_, _> = all.map(|each| ((&each.group, &each.topic), each)).gather();
     let mut all: Vec<&BacklogReport> = distinct.into_values().collect();
-    all.sort_by_key(|each| Reverse((each.lag, each.unknown)));
+    all.order_by_key(|each| Reverse((each.lag, each.unknown)));
     for each in all.into_iter().take(SERIES_MAX) {
         let labels = [("group", &*each.group), ("topic", &*each.topic)];
         // Nothing is known to wait, but that is no proof that nothing does.

@@ -1,5 +1,6 @@
 //! What one core knows of the use of topics: its counters, and its open connections.
 
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::usage::TopicClient;
 use coreline_node::Shard;
@@ -36,7 +37,7 @@ pub(crate) async fn counters(shard: &Shard) -> BTreeMap<TopicId, Counters> {
 /// Calls `each` for the open connections of this core that have written to one of these topics, or read it.
 pub(crate) async fn visit_clients(shard: &Shard, topics: &[TopicId], mut each: impl FnMut(TopicId, TopicClient)) {
     let mut next = 0;
-    let wanted = BTreeSet::from_iter(topics.iter().flat_map(|id| [(*id, false), (*id, true)]));
+    let wanted: BTreeSet<_> = topics.iter().flat_map(|id| [(*id, false), (*id, true)]).gather();
     while let Some(open) = shard.meters.open_connections()
         && let Some((number, uses)) = open.uses_from(next, &wanted)
     {

@@ -8,6 +8,7 @@
 //! ```
 
 use bytes::{Buf, BufMut};
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::usage::UseTimes;
 use coreline_formats::sealed;
@@ -106,7 +107,7 @@ impl Ledger {
             (id, Entry { times: UseTimes { watched_since_ms, written_ms, read_ms, polled_ms }, change: 0 })
         };
         let complete_since_ms = if now_ms.saturating_sub(saved_ms) > GAP_MS_MAX { now_ms } else { since_ms };
-        let topics = body.as_chunks::<ENTRY_LEN>().0.iter().map(|bytes| entry(bytes)).collect();
+        let topics = body.as_chunks::<ENTRY_LEN>().0.iter().map(|bytes| entry(bytes)).gather();
         Some(Self { topics, complete_since_ms, ..Self::default() })
     }
 }

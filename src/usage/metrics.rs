@@ -2,6 +2,7 @@
 
 use crate::topic_lag::Totals;
 use crate::{GroupId, Usage};
+use coreline_formats::cold::Order;
 use coreline_monitoring::metrics::{Family, Page};
 use coreline_node::metrics::Metrics;
 use std::cmp::Reverse;
@@ -77,7 +78,7 @@ impl Metrics for LagReport {
             all.select_nth_unstable_by_key(SERIES_MAX, |sample| Reverse(*sample));
             all.truncate(SERIES_MAX);
         }
-        all.sort_unstable_by_key(|(value, group, topic)| (group, topic, Reverse(*value)));
+        all.order_by_key(|(value, group, topic)| (group, topic, Reverse(*value)));
         // For a moment after its coordinator has moved to another core, 2 shards report a group.
         all.dedup_by_key(|(_, group, topic)| (group, topic));
         for (value, group, topic) in all {

@@ -2,6 +2,7 @@
 
 use crate::survey::PAGE_LAGS;
 use crate::{Task, Usage};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
@@ -88,7 +89,8 @@ impl Usage {
         response: &mut UsageResponse,
     ) -> Result<(), ErrorCode> {
         let first = usize::try_from(request.core).map_err(|_| ErrorCode::InvalidRequest)?;
-        let (shards, topics) = (|| ShardId::all(self.shard.shards), BTreeSet::from_iter(request.topics));
+        let shards = || ShardId::all(self.shard.shards);
+        let topics: BTreeSet<_> = request.topics.into_iter().gather();
         let mut after = request.group;
         if after.is_none() {
             let surveys = join_all(shards().map(|shard| self.ask(shard, Task::Survey))).await;
@@ -119,7 +121,7 @@ impl Usage {
     async fn describe_topics(&self, rights: &Rights, names: &[String], with_clients: bool) -> Vec<TopicUse> {
         let image = self.shard.image();
         let seen = names.iter().filter(|name| rights.sees(Operation::Describe, Resource::Topic(name)));
-        let topics: BTreeMap<TopicId, &String> = seen.filter_map(|name| Some((image.topic(name)?.id, name))).collect();
+        let topics: BTreeMap<TopicId, &String> = seen.filter_map(|name| Some((image.topic(name)?.id, name))).gather();
         let (ids, mut clients) = (Vec::from_iter(topics.keys().copied()), BTreeMap::new());
         for shard in ShardId::all(self.shard.shards).filter(|_| with_clients) {
             for (topic, found) in self.ask(shard, Task::Clients(ids.clone())).await.clients {
@@ -127,7 +129,8 @@ impl Usage {
                 self.shard.runtime.yield_if_due().await;
             }
         }
-        let times = BTreeMap::from_iter(self.ask(self.shard.last_shard(), Task::Times(ids)).await.times);
+        let times: BTreeMap<_, _> =
+            self.ask(self.shard.last_shard(), Task::Times(ids)).await.times.into_iter().gather();
         let describe = |(id, name): (TopicId, &String)| TopicUse {
             name: name.clone(),
             times: times.get(&id).copied().unwrap_or_default(),

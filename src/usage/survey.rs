@@ -10,6 +10,7 @@ use crate::topic_lag::{Now, Observed, PartitionState, TopicLag};
 use crate::{GroupId, Usage};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_coordinators::groups::{Coordinator, GroupPositions};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
 use coreline_formats::protocol::usage::{Lag, MEASURE, MEASURE_ALL, Measurement, Position, UsageRequest, VERSION};
@@ -112,7 +113,7 @@ impl Usage {
 
     async fn survey(&self, survey: &mut Survey) {
         let (runtime, mut batch, coordinators) = (&self.shard.runtime, Vec::<Reading>::new(), self.groups.hosted());
-        let mut covered = BTreeSet::from_iter(coordinators.iter().copied());
+        let mut covered: BTreeSet<PartitionId> = coordinators.iter().copied().gather();
         let (downloads_until, mut measured) = (runtime.now().plus(DOWNLOADS_FOR), 0);
         for &coordinator in &coordinators {
             let mut last: Option<GroupId> = None;

@@ -4,6 +4,7 @@ use super::local_storage::{disks, sample};
 use super::messages::{BalancerCall, BalancerReply};
 use crate::Loads;
 use crate::rates::{TopicSample, rows};
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_formats::protocol::replica_loads::{ReplicaLoadsRequest, ReplicaLoadsResponse};
 use coreline_node::Shard;
@@ -67,5 +68,5 @@ pub(super) async fn collect(shard: &Shard, window: Duration) -> Loads {
             Either::Right(_) => None,
         }
     };
-    join_all(shard.active_brokers().into_iter().map(of_broker)).await.into_iter().flatten().collect()
+    join_all(shard.active_brokers().into_iter().map(of_broker)).await.into_iter().flatten().gather()
 }

@@ -2,6 +2,7 @@
 
 use crate::rates::{ReplicaSample, TopicSample};
 use coreline_cluster::settings::dynamic_values;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::replica_loads::{DiskMoveRow, DiskRow};
 use coreline_node::Shard;
@@ -13,7 +14,7 @@ use std::collections::BTreeMap;
 /// Returns the present state of the replicas of this shard. It loads their logs.
 pub(super) async fn sample(shard: &Shard) -> BTreeMap<TopicId, TopicSample> {
     let (image, me, disks) = (shard.image(), shard.node_id(), shard.store.several().map(|own| &own.disks));
-    let written: BTreeMap<_, _> = core_load(shard, true).await.topics.into_iter().collect();
+    let written: BTreeMap<_, _> = core_load(shard, true).await.topics.into_iter().gather();
     let mut topics = BTreeMap::new();
     for topic in image.topics() {
         let mut replicas = BTreeMap::new();

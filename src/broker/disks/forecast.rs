@@ -1,6 +1,7 @@
 //! Warns of a disk that will be full within a day, and names the topics that fill it. Only the first shard does anything.
 
 use super::usage;
+use coreline_formats::cold::Order;
 use coreline_monitoring::metrics::{Family, Page};
 use coreline_node::Shard;
 use coreline_node::disks::growth::Growth;
@@ -111,7 +112,7 @@ fn when(left: Duration) -> String {
 fn causes(first: &Sizes, sizes: &Sizes) -> String {
     let grown = |name, bytes: u64| bytes.saturating_sub(first.get(name).copied().unwrap_or(0)) >> 20;
     let mut topics: Vec<_> = sizes.iter().map(|(name, bytes)| (Reverse((grown(name, *bytes), *bytes)), name)).collect();
-    topics.sort_unstable();
+    topics.order();
     let has_grown = topics.first().is_some_and(|(Reverse((grown, _)), _)| *grown > 0);
     let each = topics.into_iter().take(NAMED_MAX).filter_map(|(Reverse((grown, bytes)), name)| match has_grown {
         false => Some(format!("{name} ({} MiB)", bytes >> 20)),

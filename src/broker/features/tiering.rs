@@ -8,6 +8,7 @@ use coreline_cluster::protections::{check_without_store, topic_settings};
 use coreline_cluster::singleton_tasks::runner;
 use coreline_config::tiering::{URL, generation, is_enabled};
 use coreline_config::{Key, keys};
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use coreline_formats::log::retention::{LocalFacts, Policy};
 use coreline_formats::{Error, failure};
@@ -249,7 +250,7 @@ impl LocalLogs for ShardLogs {
         let image = shard.image();
         let is_early = shard.config.quorum.is_controller && shard.runtime.now().since(self.began) < REGISTER_WITHIN;
         let voters = image.voters.values().map(|voter| voter.node).filter(|_| is_early);
-        let brokers: BTreeSet<BrokerId> = image.brokers.keys().copied().chain(voters).collect();
+        let brokers: BTreeSet<BrokerId> = image.brokers.keys().copied().chain(voters).gather();
         // Dedicated controllers do not tell how many brokers will follow. Until there is a topic, nothing is lost by waiting.
         let is_forming = !shard.config.quorum.is_controller && image.topic_count() == 0;
         let expected = if is_forming { image.voters.len().min(BROKERS_EXPECTED_MAX) } else { 0 };

@@ -7,6 +7,7 @@
 use coreline_cluster::controller::commands::obstacle_to_move;
 use coreline_cluster::controller::topic_cores::{MAX_CORES, Step, TopicCores, has_rules, limit, next_step};
 use coreline_cluster::controller::{ClusterImage, TopicImage};
+use coreline_formats::cold::Order;
 use coreline_formats::ids::TopicId;
 use coreline_io::Monotonic;
 use coreline_jobs::{Job, Kind};
@@ -145,7 +146,7 @@ pub(crate) async fn plan(
 async fn advance_one(shard: &Rc<Shard>, topics: &mut BTreeMap<TopicId, Unsettled>) -> Duration {
     let now = shard.runtime.now();
     let mut due: Vec<_> = topics.iter_mut().filter(|(_, topic)| topic.retry_at <= now).collect();
-    due.sort_unstable_by_key(|(_, topic)| topic.number);
+    due.order_by_key(|(_, topic)| topic.number);
     let mut due = due.into_iter();
     while let Some((id, topic)) = due.next() {
         if let Some(pause) = topic.advance(shard, *id).await {

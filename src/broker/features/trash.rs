@@ -10,6 +10,7 @@ use coreline_cluster::settings::{cluster_values, dynamic_values};
 use coreline_cluster::singleton_tasks::runner;
 use coreline_config::deletion::trash_ms;
 use coreline_config::keys::TOPIC_TRASH_MIN_FREE_PERCENT;
+use coreline_formats::cold::Order;
 use coreline_formats::ids::PartitionId;
 use coreline_io::Monotonic;
 use coreline_jobs::{Job, Kind, Obstacle, Rounds};
@@ -89,7 +90,7 @@ pub(crate) async fn lacks_room(shard: &Shard, topic: &TopicImage) -> Option<Stri
 /// so it comes last, and only if it frees at least 10 % of what is missing.
 fn choose(mut candidates: Vec<Candidate>, missing_bytes: u64) -> Vec<TrashEntry> {
     candidates.retain(|topic| is_worth_purging(topic.bytes, topic.is_tiered, missing_bytes));
-    candidates.sort_by_key(|topic| (topic.is_tiered, Reverse(topic.bytes)));
+    candidates.order_by_key(|topic| (topic.is_tiered, Reverse(topic.bytes)));
     let mut freed_bytes = 0;
     let needed = candidates.into_iter().take(BATCH_MAX).take_while(|topic| {
         freed_bytes += topic.bytes;

@@ -6,6 +6,7 @@ use coreline_cluster::controller::commands::{ScramAlteration, SecurityCommand};
 use coreline_cluster::controller::security::ScramUsers;
 use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_config::BrokerConfig;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_security::acl_binding::Operation;
@@ -37,7 +38,7 @@ pub(super) async fn handle(
         Err(error) => {
             let deleted = request.deletions.iter().map(|deletion| &deletion.name);
             let names = deleted.chain(request.upsertions.iter().map(|upsertion| &upsertion.name));
-            names.map(|name| (name.to_string(), Err(error.clone()))).collect()
+            names.map(|name| (name.to_string(), Err(error.clone()))).gather()
         }
     };
     let results = results.into_iter().map(|(user, result)| {

@@ -2,6 +2,7 @@
 
 use coreline_backup::Archive;
 use coreline_cluster::controller::TopicImage;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::log::partition_metadata::encode_id;
 use coreline_formats::protocol::compact_topic::{
@@ -102,10 +103,10 @@ pub(super) async fn handle(
     drop(permit);
     let journals = erase_journals(shard, request.begin && !is_refused).await;
     let mut copies =
-        if request.begin { other_copies(shard, topic, &indexes.into_iter().collect()).await } else { Vec::new() };
+        if request.begin { other_copies(shard, topic, &indexes.into_iter().gather()).await } else { Vec::new() };
     // Retention may delete a segment until the compaction has reached it.
     let ended: BTreeSet<i32> =
-        partitions.iter().filter(|it| it.error_code == 0 && !it.pending).map(|it| it.index).collect();
+        partitions.iter().filter(|it| it.error_code == 0 && !it.pending).map(|it| it.index).gather();
     if !ended.is_empty() && has_deleted_segments(shard, topic, &ended).await {
         let me = shard.node_id();
         copies.push(format!("deleted segments on broker {me}: repeat this after file.delete.delay.ms"));

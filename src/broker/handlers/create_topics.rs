@@ -6,6 +6,7 @@ use coreline_cluster::controller::default_replicas::describe_for_topic;
 use coreline_cluster::controller::{ClusterImage, Command, NewTopic, Outcome, TopicOutcome};
 use coreline_cluster::settings::dynamic_values;
 use coreline_config::{describe_topic, validate_effective};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::codec::text;
@@ -24,7 +25,7 @@ pub(super) async fn handle(node: &MetadataAccess<'_>, request: CreateTopicsReque
     let may_create_all = node.rights.sees(Operation::Create, Resource::Cluster);
     let mut seen = BTreeSet::new();
     let names = request.topics.iter().map(|topic| topic.name.0.as_str());
-    let twice: BTreeSet<&str> = names.filter(|name| !seen.insert(*name)).collect();
+    let twice: BTreeSet<&str> = names.filter(|name| !seen.insert(*name)).gather();
     for topic in &request.topics {
         // The controller refuses what is named twice. It must see each entry: a single one is created.
         let is_twice = twice.contains(topic.name.0.as_str());
@@ -102,7 +103,7 @@ fn new_topic(node: &MetadataAccess<'_>, asked: &CreatableTopic) -> NewTopic {
             .iter()
             .map(|a| (a.partition_index, a.broker_ids.iter().map(replica).collect()))
             .collect(),
-        configs: set.collect(),
+        configs: set.gather(),
     }
 }
 

@@ -5,6 +5,7 @@ use super::support::metadata_access::MetadataAccess;
 use coreline_cluster::controller::commands::{TopicRef, find_topic};
 use coreline_cluster::controller::{ClusterImage, CommandError, Outcome, TopicImage, TopicOutcome};
 use coreline_cluster::settings::deletion_command;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::codec::text;
@@ -69,7 +70,7 @@ async fn allowed(
     let may_delete_all = node.rights.sees(Operation::Delete, Resource::Cluster);
     let image = newest_for(node, asked, may_delete_all, timeout_ms).await?;
     let (mut seen, mut topics, mut refused) = (BTreeSet::new(), Vec::new(), Vec::new());
-    let twice: BTreeSet<&TopicRef> = asked.iter().filter(|topic| !seen.insert(*topic)).collect();
+    let twice: BTreeSet<&TopicRef> = asked.iter().filter(|topic| !seen.insert(*topic)).gather();
     for topic in asked {
         // The controller refuses what is named twice, without a look at it.
         let checked = if twice.contains(topic) { Ok(()) } else { check(node, &image, topic, may_delete_all) };

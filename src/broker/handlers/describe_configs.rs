@@ -8,6 +8,7 @@ use super::support::config_resources::{
 use super::support::metadata_access::MetadataAccess;
 use super::support::repeated_names::remove_repeated;
 use coreline_config::{Described, Kind, shared_defaults};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::protocol::codec::{LastArray, text};
 use coreline_formats::protocol::{Request, ResponseFrame};
@@ -38,7 +39,7 @@ pub(super) async fn handle(
             .with_resource_type(wanted.resource_type)
             .with_resource_name(wanted.resource_name.clone());
         let (kind, name) = (wanted.resource_type, wanted.resource_name.as_str());
-        let keys: BTreeSet<&str> = wanted.configuration_keys.iter().flatten().map(|key| key.as_str()).collect();
+        let keys: BTreeSet<&str> = wanted.configuration_keys.iter().flatten().map(|key| key.as_str()).gather();
         let is_wanted = |key: &str| keys.is_empty() || keys.contains(key);
         // A broker that joins needs no further permission for the defaults that it must share.
         let is_of_broker = kind == BROKER

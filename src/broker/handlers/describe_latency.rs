@@ -1,5 +1,6 @@
 //! DescribeLatency, an API of Coreline: how long requests took in each stage, for all shards together and for each shard.
 
+use coreline_formats::cold::Order;
 use coreline_formats::protocol::describe_latency::{
     DescribeLatencyRequest, DescribeLatencyResponse, FlushRow, LatencyRow, SlowRow,
 };
@@ -77,7 +78,7 @@ async fn describe_rows(shard: i32, rows: &[Row], pause: &impl AsyncFn()) -> Vec<
 /// Adds the slowest request of each shard that has none among the slowest of all.
 fn with_each_shard(mut slowest: Vec<Slow>, mut of_each: Vec<Slow>) -> Vec<Slow> {
     of_each.retain(|slow| !slowest.iter().any(|known| known.shard == slow.shard));
-    of_each.sort_by_key(|slow| Reverse(slow.timeline.busy()));
+    of_each.order_by_key(|slow| Reverse(slow.timeline.busy()));
     slowest.extend(of_each);
     slowest
 }

@@ -2,6 +2,7 @@
 
 use coreline_cluster::disks::ALL_REPLICAS_TAG;
 use coreline_config::tiering::REMOTE_SIZE_TAG;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{PartitionId, PartitionIndex};
 use coreline_formats::protocol::ResponseFrame;
@@ -80,7 +81,7 @@ async fn describe_all(
     let pauses = Pauses::new(&shard.runtime);
     for (owner, ids) in by_shard {
         let mut unreadable: BTreeSet<PartitionId> =
-            if lists_all { ids.iter().copied().collect() } else { BTreeSet::new() };
+            if lists_all { ids.iter().copied().gather() } else { BTreeSet::new() };
         for (id, size, remote) in shard.log_sizes_on(owner, ids).await {
             pauses.step().await;
             unreadable.remove(&id);
@@ -90,7 +91,7 @@ async fn describe_all(
             let wish = disks.and_then(|disks| disks.move_of(id));
             let disk = disks.and_then(|disks| disks.disk_of(id)).unwrap_or(0);
             let remote = remote.map(|bytes| (REMOTE_SIZE_TAG, bytes.to_be_bytes().to_vec().into()));
-            add(disk, partition(id.index, size).with_unknown_tagged_fields(remote.into_iter().collect()));
+            add(disk, partition(id.index, size).with_unknown_tagged_fields(remote.into_iter().gather()));
             if let Some(Move { to, copied_bytes, lag }) = wish.filter(|wish| wish.to != disk) {
                 add(to, partition(id.index, copied_bytes).with_offset_lag(lag).with_is_future_key(true));
             }
@@ -120,7 +121,7 @@ async fn describe_all(
         }
     };
     let tags = lists_all.then(|| (ALL_REPLICAS_TAG, Default::default()));
-    DescribeLogDirsResponse::default().with_results(results).with_unknown_tagged_fields(tags.into_iter().collect())
+    DescribeLogDirsResponse::default().with_results(results).with_unknown_tagged_fields(tags.into_iter().gather())
 }
 
 type ByTopic<'a> = BTreeMap<&'a str, Vec<DescribeLogDirsPartition>>;

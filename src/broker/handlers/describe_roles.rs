@@ -2,6 +2,7 @@
 
 use super::support::metadata_access::MetadataAccess;
 use coreline_cluster::controller::{ClusterImage, CommandError};
+use coreline_formats::cold::Order;
 use coreline_formats::protocol::roles::{DescribeRolesRequest, DescribeRolesResponse};
 use coreline_security::acl_binding::Operation;
 
@@ -38,6 +39,6 @@ fn list(image: &ClusterImage, asked: &DescribeRolesRequest) -> DescribeRolesResp
     let matches = |wanted: &str, name: &str| wanted.is_empty() || wanted == name;
     let found = roles.memberships().filter(|(role, user)| matches(&asked.role, role) && matches(&asked.user, user));
     let mut members: Vec<_> = found.map(|(role, user)| (role.to_owned(), user.to_owned())).collect();
-    members.sort_unstable();
+    members.order();
     DescribeRolesResponse { is_enabled: roles.are_enabled(), members, ..DescribeRolesResponse::default() }
 }

@@ -2,6 +2,7 @@
 //! client may not describe.
 
 use coreline_cluster::controller::TopicImage;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::log::local_schema_logs::is_local_log;
 use coreline_formats::protocol::codec::text;
@@ -39,7 +40,7 @@ pub(super) async fn handle(
         .map_or(("", 0), |c| (c.topic_name.0.as_str(), usize::try_from(c.partition_index).unwrap_or(0)));
     let wants_all = request.topics.is_empty();
     let all = wants_all.then(|| image.visible_topics().map(|topic| &*topic.name)).into_iter().flatten();
-    let asked: BTreeSet<&str> = request.topics.iter().map(|t| t.name.0.as_str()).collect();
+    let asked: BTreeSet<&str> = request.topics.iter().map(|t| t.name.0.as_str()).gather();
     let mut left = usize::try_from(request.response_partition_limit).unwrap_or(0).clamp(1, PARTITIONS_MAX);
     let view = ClientView::new(shard, &image, context.listener());
     let mut answer = DescribeTopicPartitionsResponse::default();

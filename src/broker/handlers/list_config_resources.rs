@@ -1,6 +1,7 @@
 //! ListConfigResources: the names of all resources that have a configuration (KIP-1142).
 
 use super::support::config_resources::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_node::Shard;
@@ -22,15 +23,15 @@ pub(super) async fn handle(
         return ListConfigResourcesResponse::default().with_error_code(code.code());
     }
     let kinds = if context.request.header.api_version == 0 {
-        BTreeSet::from([CLIENT_METRICS])
+        vec![CLIENT_METRICS]
     } else if request.resource_types.is_empty() {
-        BTreeSet::from([TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP])
+        vec![TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP]
     } else {
-        request.resource_types.into_iter().collect()
+        request.resource_types
     };
     let image = shard.image();
     let mut found = Vec::new();
-    for kind in kinds {
+    for kind in kinds.into_iter().gather::<BTreeSet<i8>>() {
         let names: Vec<String> = match kind {
             TOPIC => image.visible_topics().map(|t| t.name.to_string()).collect(),
             BROKER | BROKER_LOGGER => shard

@@ -7,6 +7,7 @@ use coreline_cluster::controller::trash::Trashed;
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome, TopicImage};
 use coreline_cluster::settings::dynamic_values;
 use coreline_config::{ConfigError, resolve_topic, validate_effective, validate_topic};
+use coreline_formats::cold::{Gather, Order};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
@@ -38,7 +39,7 @@ pub(super) async fn handle(
     };
     match done {
         Ok(mut topics) => {
-            topics.sort_by(|a, b| (&a.name, a.deleted_ms).cmp(&(&b.name, b.deleted_ms)));
+            topics.order_by(|a, b| (&a.name, a.deleted_ms).cmp(&(&b.name, b.deleted_ms)));
             ManageTrashResponse { topics, ..ManageTrashResponse::default() }
         }
         Err(CommandError { code, message }) => {
@@ -134,7 +135,7 @@ fn check_retention(
 ) -> Result<i64, CommandError> {
     let (mut own, dynamic) = (topic.configs.clone(), dynamic_values(image, node.node_id()));
     if !request.settings.is_empty() {
-        let changed = request.settings.iter().cloned().collect();
+        let changed = request.settings.iter().cloned().gather();
         let refuse = |error: ConfigError| CommandError::new(ErrorCode::InvalidConfig, error.to_string());
         validate_topic(&changed).map_err(refuse)?;
         own.extend(changed);

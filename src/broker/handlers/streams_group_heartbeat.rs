@@ -9,6 +9,7 @@ use bytes::Bytes;
 use coreline_cluster::controller::features::STREAMS_VERSION;
 use coreline_coordinators::groups::Request;
 use coreline_coordinators::groups::streams::HeartbeatResult;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::internal_topics::InternalKind;
 use coreline_formats::protocol::codec::text;
@@ -65,7 +66,7 @@ async fn call(
     record_shard(groups, context, &group);
     require_feature(groups, STREAMS_VERSION)?;
     context.rights.check(Operation::Read, Resource::Group(&group)).map_err(failed)?;
-    let topics: BTreeSet<&str> = request.topology.iter().flat_map(|each| each.topics()).map(|name| &**name).collect();
+    let topics: BTreeSet<&str> = request.topology.iter().flat_map(|each| each.topics()).map(|name| &**name).gather();
     check_names(&topics)?;
     topics
         .iter()

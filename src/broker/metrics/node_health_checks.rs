@@ -5,6 +5,7 @@ use coreline_cluster::stalls::Thresholds;
 use coreline_cluster::stalls::self_check::Symptom;
 use coreline_config::keys;
 use coreline_formats::Error;
+use coreline_formats::cold::Order;
 use coreline_formats::protocol::describe_health::SLOW_DISK;
 use coreline_io::{Monotonic, within};
 use coreline_node::Shard;
@@ -140,7 +141,7 @@ pub(super) fn problems_of_node(symptom: Option<Symptom>, security: &[Arc<ServerS
         Some(Symptom::StoppedCore(_)) | None => None,
     };
     let mut problems: Vec<Problem> = keys.into_iter().chain(disk).collect();
-    problems.sort();
+    problems.order();
     problems
 }
 
@@ -165,7 +166,7 @@ pub(crate) async fn problems_of_broker(shard: &Shard) -> Vec<Problem> {
         let has_room = within(&shard.runtime, RESPONSE_MAX, accepts_data(&shard.runtime, &shard.config.data_dir)).await;
         problems.retain(|problem| *problem != Problem::FullDisk || has_room != Some(true));
     }
-    problems.sort();
+    problems.order();
     problems.dedup();
     problems
 }

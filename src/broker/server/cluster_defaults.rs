@@ -16,6 +16,7 @@ use coreline_config::shared_defaults::{self, Admitted, BrokerDefaults, COPY, FIL
 use coreline_config::{AUTHORIZER_KEY, BrokerConfig, Endpoint};
 use coreline_controller::Controller;
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::BrokerId;
 use coreline_io::{IoErrorKind, IoResult, Runtime, TaskGroup, within};
 use coreline_jobs::Rounds;
@@ -152,7 +153,7 @@ async fn keep(rt: &Runtime, config: &BrokerConfig, taken: &BTreeMap<String, Stri
 /// serves by now; `coreline status` names what still differs.
 pub(super) async fn adopt_later(rt: Runtime, node: Node, handle: ControllerHandle) {
     let (config, me) = (&node.config, BrokerId(node.config.node_id));
-    let mut told = BTreeSet::from([me]);
+    let mut told: BTreeSet<_> = [me].into_iter().gather();
     while handle.image().brokers.keys().any(|id| !told.contains(id)) {
         rt.sleep(LATER).await;
         let image = handle.image();

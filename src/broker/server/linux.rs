@@ -2,6 +2,7 @@
 
 use super::{Node, ServerError, run_shard};
 use crate::metrics::busy_cores;
+use coreline_formats::cold::Gather;
 use coreline_node::cores::messages::BrokerMesh;
 use coreline_shards::activity::{Activity, CpuClock};
 use coreline_shards::threads::{self, ShardsError, ShardsOptions};
@@ -20,7 +21,7 @@ pub fn run(options: ShardsOptions, mut node: Node) -> Result<(), ShardsError<Ser
     let (cores, topology) = (options.core_of_each_shard()?, Topology::of_machine());
     node.numa_nodes = cores.iter().map(|core| topology.numa_node_of_core(*core)).collect();
     node.numa_nodes_of_disks = node.config.log_dirs().iter().map(|dir| topology.numa_node_of_directory(dir)).collect();
-    let numa_nodes: BTreeSet<u32> = node.numa_nodes.iter().flatten().copied().collect();
+    let numa_nodes: BTreeSet<u32> = node.numa_nodes.iter().flatten().copied().gather();
     tracing::info!(?cores, ?numa_nodes, "starting the shards");
     threads::run(options, move |ctx: ShardContext<BrokerMesh>| {
         Activity::own().set_cpu_clock(own_cpu_clock());

@@ -2,6 +2,7 @@
 
 use super::Quorum;
 use coreline_cluster::controller::raft_node::{Input, RaftNode};
+use coreline_formats::cold::Order;
 use std::time::Duration;
 
 /// How long a leader that stops waits for its successor.
@@ -13,7 +14,7 @@ impl Quorum {
         let (mut others, now) = (self.node.replica().raft(RaftNode::progress), self.node.now());
         let followers = self.followers.borrow();
         others.retain(|voter| voter.id != self.node.id && followers.is_active(voter.id, now));
-        others.sort_by_key(|voter| voter.durable);
+        others.order_by_key(|voter| voter.durable);
         others.iter().map(|voter| voter.id).collect()
     }
 

@@ -17,6 +17,7 @@ use crate::topic_selection::Selection;
 use coreline_cluster::controller::commands::{MirrorCommand, SourceSecurity, security_records};
 use coreline_cluster::controller::mirrors::{Copied, Extras, Link, TopicState};
 use coreline_cluster::controller::{ClusterImage, CommandError};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::codec::text;
@@ -37,7 +38,7 @@ fn rights_of(security: &SourceSecurity) -> Inventory {
     let acls = security.acls.iter().flatten().cloned().map(Copied::Acl);
     let quotas = security.quotas.iter().flatten().map(|(entity, key, _)| Copied::Quota(entity.clone(), *key));
     let finding = |copied: &Copied| if security.echoes.contains(copied) { Finding::Ours } else { Finding::Nothing };
-    acls.chain(quotas).map(|copied| (Item::Right(copied.clone()), finding(&copied))).collect()
+    acls.chain(quotas).map(|copied| (Item::Right(copied.clone()), finding(&copied))).gather()
 }
 
 /// The topics of one link, for [`closing_acls`].
@@ -70,10 +71,10 @@ fn closing_acls(
     // With those of other links, which may copy no ACLs.
     let mirrored = image.visible_topics().filter(|topic| image.mirrors.read_only(topic.id).is_some());
     let mirrored = mirrored.map(|topic| &*topic.name).chain(copies.iter().copied());
-    closing.extend(guard.closing_acls(&there, after, &mirrored.collect()));
+    closing.extend(guard.closing_acls(&there, after, &mirrored.gather()));
     // What the source removes must not open any other topic. A link that has closed its own copy also decides when to open it.
     let others = image.visible_topics().filter(|topic| !topic.internal && !copies.contains(&*topic.name));
-    closing.extend(guard.closing_acls(&image.security.acls, after, &others.map(|topic| &*topic.name).collect()));
+    closing.extend(guard.closing_acls(&image.security.acls, after, &others.map(|topic| &*topic.name).gather()));
     closing
 }
 
@@ -123,8 +124,8 @@ impl Mirrors {
         let listing = if security.acls.is_some() { &source.metadata(kind).await? } else { cluster };
         let image = self.shard.image();
         if !security.handed_over.is_empty() {
-            let here = image.topics().map(|topic| &*topic.name).collect();
-            let selected = selection.topics(cluster).map(|(name, _)| name.as_str()).collect();
+            let here = image.topics().map(|topic| &*topic.name).gather();
+            let selected = selection.topics(cluster).map(|(name, _)| name.as_str()).gather();
             keep_for_topics_that_stayed(&mut security, &here, &selected);
         }
         let (states, mut seen) = (States::new(&image, link)?.with_listing(listing), rights_of(&security));
@@ -134,12 +135,12 @@ impl Mirrors {
                 && states.of(&Item::Topic((*name).to_owned()), Finding::Nothing) == State::Following
         };
         let new = Vec::from_iter(selection.topics(cluster).map(|(name, _)| name.as_str()).filter(is_due));
-        security.new_topics = new.iter().map(|name| (*name).to_owned()).collect();
+        security.new_topics = new.iter().map(|name| (*name).to_owned()).gather();
         if let Some(guard) = guard {
             let is_copy = |id| image.mirrors.read_only(id).is_some_and(|topic| topic.link == name);
             let copies = image.visible_topics().filter(|topic| is_copy(topic.id)).map(|topic| &*topic.name);
             let topics = LinkTopics {
-                copies: copies.chain(new).collect(),
+                copies: copies.chain(new).gather(),
                 open_there: open_without_acl(listing, is_declared_open),
             };
             let closing = closing_acls(&guard, (&image, &states), &seen, &acls_after(&image, name, &security), &topics);
@@ -229,7 +230,7 @@ impl Mirrors {
         let (open, closed): (Vec<String>, Vec<String>) =
             names.into_iter().partition(|name| guard.is_open(&after, name));
         let placeholders = security.acls.iter().flatten().filter(|acl| acl.principal.name == PLACEHOLDER);
-        let placeholders: BTreeSet<&String> = placeholders.map(|acl| &acl.name).collect();
+        let placeholders: BTreeSet<&String> = placeholders.map(|acl| &acl.name).gather();
         let closed = Vec::from_iter(closed.into_iter().filter(|name| placeholders.contains(name)));
         let closed = (!closed.is_empty()).then(|| {
             format!(

@@ -20,6 +20,7 @@ use coreline_cluster::settings::deletion_command;
 use coreline_config::deletion::{is_protected, protected_message};
 use coreline_config::tiering;
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::pattern::Pattern;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, flag};
@@ -58,7 +59,7 @@ pub(super) fn invalid(why: impl Into<Error>) -> CommandError {
 
 fn access_of(request: &AlterMirrorRequest) -> SourceAccess {
     let security = request.security.entries.iter().map(|(key, value)| (key.clone(), Secret::new(value.to_vec())));
-    SourceAccess { bootstrap: request.source.clone(), security: security.collect() }
+    SourceAccess { bootstrap: request.source.clone(), security: security.gather() }
 }
 
 fn released_link(request: &AlterMirrorRequest) -> Link {
@@ -286,7 +287,7 @@ format!("Not copied, because it has moved here: {}. After a rehearsal, use the -
         caller.check_waits()?;
         // First, because only it can still be refused.
         if forget != Application::default() {
-            forget.users = forget.users.iter().map(|user| principal(user)).collect();
+            forget.users = forget.users.iter().map(|user| principal(user)).gather();
             messages.extend(submit(shard, name, MirrorCommand::Forget(Box::new(forget))).await?);
             shard.catch_up(SUBMIT_TIMEOUT_MS).await?;
             let (after, source) = (shard.image(), &before.source_cluster_id);

@@ -16,6 +16,7 @@ use coreline_cluster::controller::mirrors::{Extras, Link};
 use coreline_cluster::controller::{Command, Outcome};
 use coreline_cluster::settings::cluster_values;
 use coreline_config::keys;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::log::batch::{self, BatchError};
 use coreline_formats::log::schema_ids::is_registry_topic;
@@ -54,7 +55,7 @@ impl Mirrors {
             format!("Topics to mirror: {}, partitions: {partitions}", names.len()),
         ];
         let rate = if link.throttle > 0 { link.throttle } else { ASSUMED_RATE };
-        lines.push(match size(source, cluster, &names.iter().copied().collect()).await? {
+        lines.push(match size(source, cluster, &names.iter().copied().gather()).await? {
             Ok(bytes) => format!(
                 "First copy: {:.1} MiB for each replica, about {} s at {:.1} MiB/s",
                 bytes as f64 / MIB,

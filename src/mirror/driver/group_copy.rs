@@ -11,6 +11,7 @@ use crate::first_few;
 use crate::group_offset_ownership::{Owner, is_compared_since};
 use coreline_cluster::controller::image::TopicImage;
 use coreline_cluster::controller::mirrors::TopicState;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::mirror::partition_state;
 use coreline_formats::{Error, failure};
@@ -109,7 +110,7 @@ impl Mirrors {
         let (mut all, coordinator) = source.offsets_of(group, brokers, pass.is_final && !is_dry_run).await?;
         let key = |id: &PartitionId| Some((Arc::clone(&self.shard.image().topic_by_id(id.topic)?.name), id.index.0));
         let copies = here.iter().filter(|(_, (_, owner))| *owner != Owner::Here).filter_map(|(id, _)| key(id));
-        source.add_unlisted(group, coordinator, copies.collect(), &mut all).await?;
+        source.add_unlisted(group, coordinator, copies.gather(), &mut all).await?;
         let (image, mut offsets, mut unstarted) = (self.shard.image(), There::new(), BTreeSet::new());
         let is_of_link = |name: &str| {
             let mirrored = image.topic(name).and_then(|topic| image.mirrors.topic(topic.id));
@@ -143,13 +144,13 @@ impl Mirrors {
         kept: Option<&Here>,
         AtSource { offsets, unstarted, coordinator, .. }: &mut AtSource,
     ) -> Result<(), Error> {
-        let mut starts = Offsets::from_iter(unstarted.iter().filter_map(|id| Some((*id, kept?.get(id)?.0))));
+        let mut starts: Offsets = unstarted.iter().filter_map(|id| Some((*id, kept?.get(id)?.0))).gather();
         unstarted.retain(|id| !starts.contains_key(id));
         starts.extend(self.first_starts(pass, (group, *coordinator), unstarted).await?);
         offsets.extend(starts.into_iter().map(|(id, start)| (id, (start, String::new()))));
         // The source does not list a partition that was added while the workers were stopped, and would begin at 0. Here the
         // partition is as old as its topic, and would begin at its end.
-        for topic in BTreeSet::from_iter(offsets.keys().map(|id| id.topic)) {
+        for topic in offsets.keys().map(|id| id.topic).gather::<BTreeSet<TopicId>>() {
             for index in 0..self.shard.image().topic_by_id(topic).map_or(0, |topic| topic.partitions.len() as i32) {
                 offsets.entry(PartitionId { topic, index: PartitionIndex(index) }).or_default();
             }
@@ -177,7 +178,7 @@ impl Mirrors {
         }
         without_id.retain(|topic| pass.unconfirmed.contains(topic));
         let changed = plan.changes.iter().map(|(id, _)| *id);
-        let late = self.await_comparison(pass, changed.filter(|id| without_id.contains(&id.topic)).collect()).await;
+        let late = self.await_comparison(pass, changed.filter(|id| without_id.contains(&id.topic)).gather()).await;
         if let Some(id) = late.first().filter(|_| pass.is_final) {
             return Err(failure!(
                 "{} has not been compared with the source yet",
@@ -235,7 +236,7 @@ impl Mirrors {
                 ("so it gets all their records here. To skip them", "--to-latest")
             };
             let keys = ids.iter().filter_map(|id| Some((Arc::clone(&image.topic_by_id(id.topic)?.name), id.index.0)));
-            let counts = source.record_counts(keys.collect()).await?;
+            let counts = source.record_counts(keys.gather()).await?;
             pass.notes.borrow_mut().extend(counts.chunk_by(|a, b| a.0.0 == b.0.0).map(|of_topic| {
                 let (id, topic) = (&group.id, &of_topic[0].0.0);
                 let named = of_topic.iter().map(|((_, index), count)| format!("{topic}-{index} ({count} records)"));
@@ -249,7 +250,7 @@ impl Mirrors {
         }
         // The end of a topic of this cluster is not known. Offset 0 leaves the group where it is.
         let end = |id| pass.end(&image, id).map(|(end, _)| end).filter(|end| begins_at_end && *end < i64::MAX);
-        Ok(ids.iter().map(|id| (*id, end(*id).unwrap_or(0))).collect())
+        Ok(ids.iter().map(|id| (*id, end(*id).unwrap_or(0))).gather())
     }
 
     /// The last offset of a group that moves is beyond the `end` here. It would repeat records unless the source ends there, too.

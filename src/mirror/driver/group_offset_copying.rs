@@ -18,6 +18,7 @@ use crate::topic_selection::Selection;
 use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::mirrors::{Link, LinkState, TopicState};
 use coreline_coordinators::groups::copied_offsets::Changes;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, partition_state};
 use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
@@ -40,7 +41,7 @@ const GROUPS_AT_ONCE: usize = 32;
 impl Mirrors {
     /// Carries out `CopyOffsets`, `RewindOffsets` or `ListGroups` for the groups that this broker coordinates.
     pub(super) async fn commit_on_node(self: &Rc<Self>, request: &AlterMirrorRequest) -> Result<Vec<String>, Error> {
-        let only = LastCopy { topics: request.topics.iter().cloned().collect(), ..Options::of(request)?.last_copy };
+        let only = LastCopy { topics: request.topics.iter().cloned().gather(), ..Options::of(request)?.last_copy };
         let call = match Action::from_wire(request.action) {
             Some(Action::RewindOffsets) => MirrorCall::RewindOffsets(request.topics.clone()),
             Some(Action::ListGroups) => MirrorCall::ListGroups,
@@ -99,8 +100,8 @@ impl Mirrors {
             Some((id, image.mirrors.topic(id).filter(|topic| topic.state == TopicState::Rewinding)?))
                 .filter(|(_, topic)| topic.rewinds.iter().all(|rewind| rewind.is_done))
         };
-        let topics: Option<BTreeMap<_, _>> = topics.iter().map(rewinding).collect();
-        let topics = topics.ok_or_else(|| failure!("broker {} has other metadata", self.shard.node_id()))?;
+        let topics: Result<BTreeMap<_, _>, ()> = topics.iter().map(|name| rewinding(name).ok_or(())).try_gather();
+        let topics = topics.map_err(|()| failure!("broker {} has other metadata", self.shard.node_id()))?;
         self.check_coordinators()?;
         let mut in_use = Vec::new();
         for group in self.local_groups().await? {
@@ -181,7 +182,7 @@ impl Mirrors {
             self.check_coordinators()?;
         }
         let mut groups: BTreeSet<Group> =
-            source.listed.keys().filter(|group| self.groups.find(&group.id).is_ok()).cloned().collect();
+            source.listed.keys().filter(|group| self.groups.find(&group.id).is_ok()).cloned().gather();
         // The source may have deleted those that it does not list.
         if failure.is_none() {
             match self.local_groups().await {
@@ -251,7 +252,7 @@ impl Mirrors {
                 found.find(|finding| *finding != Finding::Unrelated).unwrap_or(Finding::Unrelated)
             };
             let of = |group: &Group| (Item::Group(group.id.to_string()), finding(group));
-            let mut found = BTreeMap::from_iter(listed.iter().map(of));
+            let mut found: BTreeMap<Item, Finding> = listed.iter().map(of).gather();
             for (remark, finding) in [
                 (Remark::OwnedHere, Finding::Ours),
                 (Remark::InUseHere, Finding::Ours),

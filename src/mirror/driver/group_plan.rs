@@ -10,6 +10,7 @@ use crate::states::States;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::{MirroredTopic, TopicState};
 use coreline_coordinators::groups::copied_offsets::Changes;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{PartitionId, TopicId};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -116,7 +117,7 @@ pub(super) fn with_owners(
         };
         Some((*id, (*offset, owner)))
     });
-    owned.collect()
+    owned.gather()
 }
 
 /// Returns true if a group has stayed here while a reversed topic was away, so that the source has only a stale copy of it. An
@@ -166,7 +167,8 @@ pub(super) struct Plan {
 
 impl Plan {
     pub(super) fn new(image: &ClusterImage, pass: &Pass<'_>, group: &Group, sides: &Sides<'_>) -> Self {
-        let (mut plan, ids) = (Self::default(), BTreeSet::from_iter(sides.there.keys().chain(sides.here.keys())));
+        let mut plan = Self::default();
+        let ids: BTreeSet<&PartitionId> = sides.there.keys().chain(sides.here.keys()).gather();
         for &id in ids.into_iter().filter(|id| pass.copies(image, group, id.topic)) {
             let (source, metadata) = sides.there.get(&id).cloned().unzip();
             let (before, here) = (sides.before.get(&id).copied(), sides.here.get(&id).copied());

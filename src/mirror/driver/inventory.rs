@@ -13,6 +13,7 @@ use crate::topic_selection::Selection;
 use coreline_cluster::controller::mirrors::Link;
 use coreline_cluster::singleton_tasks::runner;
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::mirror::DescribeMirrorRequest;
@@ -40,7 +41,7 @@ impl Mirrors {
         (source, cluster): (&Source, &Cluster),
     ) -> Result<Inventory, Error> {
         let (image, names) = (self.shard.image(), cluster.topics.keys().filter(|name| !name.starts_with("__")));
-        let mut seen: Inventory = names.clone().map(|name| (Item::Topic(name.clone()), Finding::Nothing)).collect();
+        let mut seen: Inventory = names.clone().map(|name| (Item::Topic(name.clone()), Finding::Nothing)).gather();
         let states = States::new(&image, link)?;
         let is_in_use = |name: &&String| states.of(&Item::Topic((*name).clone()), Finding::Nothing) == State::Undecided;
         let in_use: Vec<&str> = names.filter(is_in_use).map(String::as_str).collect();
@@ -48,7 +49,7 @@ impl Mirrors {
             && let Ok(Some(found)) = source.origins(&image.cluster_id, &in_use[..1]).await
         {
             let copies: BTreeSet<_> =
-                found.origins.iter().filter(|origin| !origin.is_reversible).map(|origin| origin.source_id).collect();
+                found.origins.iter().filter(|origin| !origin.is_reversible).map(|origin| origin.source_id).gather();
             let ours =
                 in_use.into_iter().filter(|name| image.topic(name).is_some_and(|local| copies.contains(&local.id.0)));
             seen.extend(ours.map(|name| (Item::Topic(name.to_owned()), Finding::Ours)));

@@ -10,6 +10,7 @@ use coreline_coordinators::groups::{Client, Request, Response};
 use coreline_coordinators::share_state::progress::ProgressRequest;
 use coreline_coordinators::share_state::snapshot::Snapshot;
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::codec::text;
@@ -76,7 +77,7 @@ impl Mirrors {
                 Some((*id, (Snapshot::decode(&state.snapshot).ok()?.start(), state.is_copy())))
             });
             // The epoch of a new group is 1, and only members raise it.
-            Ok(Local { offsets: held.collect(), has_had_members: status.epoch > 1 })
+            Ok(Local { offsets: held.gather(), has_had_members: status.epoch > 1 })
         };
         match read.await {
             Err(ErrorCode::GroupIdNotFound) => Ok(Local::default()),

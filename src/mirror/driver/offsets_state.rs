@@ -2,6 +2,7 @@
 
 use crate::states::{Finding, Inventory};
 use coreline_cluster::controller::ClusterImage;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{PartitionId, TopicId};
 use coreline_io::sync::Semaphore;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
@@ -77,7 +78,7 @@ impl OffsetsState {
         let period = idle.len().div_ceil(IDLE_PER_PASS).clamp(1, IDLE_PASSES_MAX);
         let is_due =
             |group: &Group| crc32c::crc32c(group.id.as_bytes()) as usize % period == self.passes.get() % period;
-        idle.iter().filter(|group| !is_due(group)).cloned().collect()
+        idle.iter().filter(|group| !is_due(group)).cloned().gather()
     }
 
     /// Returns what the offsets and the settings of a group have shown so far.
@@ -106,7 +107,7 @@ impl OffsetsState {
     /// Forgets the offsets in topics that were promoted and reversed since the last pass. They were this cluster's own meanwhile.
     pub(super) fn forget_reversed(&self, image: &ClusterImage) {
         let since = |id| Some((id, image.mirrors.topic(id)?.since_ms));
-        let before = self.since_ms.replace(image.topics().filter_map(|topic| since(topic.id)).collect());
+        let before = self.since_ms.replace(image.topics().filter_map(|topic| since(topic.id)).gather());
         let now = self.since_ms.borrow();
         for offsets in self.seen.borrow_mut().values_mut() {
             offsets.retain(|id, _| before.get(&id.topic).is_none_or(|before| now.get(&id.topic) == Some(before)));

@@ -32,6 +32,7 @@ use coreline_cluster::controller::commands::{MirrorCommand, find_link};
 use coreline_cluster::controller::mirrors::applications::Application;
 use coreline_cluster::controller::mirrors::{Link, LinkState, TopicState};
 use coreline_cluster::controller::{ClusterImage, CommandError};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, TopicId};
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, TopicRow, flag, partition_state};
@@ -142,7 +143,7 @@ impl Mirrors {
         if !moving.waiting.is_empty() {
             let (handover, image) = (self.handover(name, source).await?, self.shard.image());
             let own = handover.mirrored.iter().filter_map(|id| Some(image.topic_by_id(TopicId(*id))?.name.to_string()));
-            moving.own_topics = own.filter(|_| moving.waiting.iter().any(|id| handover.moved.contains(id))).collect();
+            moving.own_topics = own.filter(|_| moving.waiting.iter().any(|id| handover.moved.contains(id))).gather();
         }
         Ok(())
     }
@@ -159,7 +160,7 @@ impl Mirrors {
         if stuck.is_empty() {
             return Ok(());
         }
-        let named = stuck.keys().cloned().collect();
+        let named = stuck.keys().cloned().gather();
         let (around, _) = source.survey(cluster, Wanted { named: &named, others: false }).await?;
         let is_of_link = |topic: &String| {
             image.topic(topic).and_then(|topic| image.mirrors.topic(topic.id)).is_some_and(|topic| topic.link == name)
@@ -209,7 +210,7 @@ impl Mirrors {
                 Err(why.reworded(|why| format!("Cannot read the groups: {why}. Try again.")))
             }
             around => Ok(around.unwrap_or_else(|_| {
-                let topics = self.shard.image().visible_topics().map(|topic| topic.name.to_string()).collect();
+                let topics = self.shard.image().visible_topics().map(|topic| topic.name.to_string()).gather();
                 Surroundings { topics, ..Surroundings::default() }
             })),
         }
@@ -224,7 +225,7 @@ impl Promotion<'_> {
             .mirrors
             .topics_of(name)
             .filter_map(|(id, t)| Some((Arc::clone(&image.topic_by_id(id)?.name), (id, t))));
-        let all: BTreeMap<_, _> = all.collect();
+        let all: BTreeMap<_, _> = all.gather();
         if let Some(unknown) = topics.iter().find(|topic| !all.contains_key(topic.as_str())) {
             return Err(CommandError::new(
                 ErrorCode::UnknownTopicOrPartition,
@@ -233,7 +234,7 @@ impl Promotion<'_> {
         }
         let is_requested = |topic: &str| self.moving.as_ref().is_none_or(|moving| moving.named.topics.contains(topic));
         let selected = all.into_iter().filter(|(topic, (_, mirrored))| is_requested(topic) && wanted(&mirrored.state));
-        Ok(selected.map(|(topic, (id, _))| (topic, id)).collect())
+        Ok(selected.map(|(topic, (id, _))| (topic, id)).gather())
     }
 
     /// Returns the requested topics whose promotion has not begun.
@@ -402,8 +403,10 @@ impl Promotion<'_> {
                 self.messages.extend(rows.iter().flat_map(losses));
                 return Ok(rows
                     .iter()
-                    .map(|row| (row.name.as_str().into(), row.partitions.iter().map(|p| p.end).collect()))
-                    .collect());
+                    .map(|row| {
+                        (Arc::<str>::from(row.name.as_str()), row.partitions.iter().map(|p| p.end).collect::<Vec<_>>())
+                    })
+                    .gather());
             };
             self.wait(
                 &format!(
@@ -603,7 +606,7 @@ impl Promotion<'_> {
         // Before the offsets are copied, so that a group which is idle now has committed its last ones.
         if self.around.is_none() {
             let wanted = Wanted { named: &moving.named.groups, others: !moving.named.topics.is_empty() };
-            let ends = ends.iter().map(|(topic, ends)| (topic.to_string(), ends.clone())).collect();
+            let ends = ends.iter().map(|(topic, ends)| (topic.to_string(), ends.clone())).gather();
             self.around = Some(Surroundings { ends, ..source.survey(cluster, wanted).await?.0 });
         }
         let around = self.around.as_ref().expect("it was just read");
@@ -611,7 +614,7 @@ impl Promotion<'_> {
         if self.records_move() {
             groups.extend(moving.other_readers(&image, (&name, link), around).0);
         }
-        let topics = topics.keys().map(|topic| topic.to_string()).collect();
+        let topics = topics.keys().map(|topic| topic.to_string()).gather();
         let last = LastCopy { topics, groups, required: moving.waiting.clone(), is_dry_run: false };
         self.mirrors.copy_for_move(&name, last, around).await
     }

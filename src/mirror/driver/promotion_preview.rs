@@ -20,6 +20,7 @@ use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::commands::find_link;
 use coreline_cluster::controller::mirrors::{Link, LinkState};
 use coreline_formats::Error;
+use coreline_formats::cold::{Gather, Order};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::consumer_protocol::assigned_partitions;
@@ -118,7 +119,7 @@ impl Mirrors {
                 let names: Vec<Arc<str>> = moving.named.topics.iter().map(|topic| topic.as_str().into()).collect();
                 // The look at the writers names a failure.
                 let ends = source.ends(cluster, &names).await.unwrap_or_default();
-                around.ends = ends.into_iter().map(|(topic, ends)| (topic.to_string(), ends)).collect();
+                around.ends = ends.into_iter().map(|(topic, ends)| (topic.to_string(), ends)).gather();
             }
             if !is_forced {
                 let notes = Box::pin(self.try_last_copy(name, &waiting, &around, attempt)).await;
@@ -150,7 +151,7 @@ impl Mirrors {
             checked.map_err(|why| attempt.refuse(why))?;
         }
         let read_only = image.mirrors.topics_of(name).filter(|(id, _)| image.mirrors.read_only(*id).is_some());
-        let all = || read_only.filter_map(|(id, _)| Some(image.topic_by_id(id)?.name.to_string())).collect();
+        let all = || read_only.filter_map(|(id, _)| Some(image.topic_by_id(id)?.name.to_string())).gather();
         let mut topics: BTreeSet<String> = moving.as_ref().map_or_else(all, |moving| moving.named.topics.clone());
         attempt.preview.readers.retain(|reader| waiting.contains(&reader.group) || !reader.topics.is_disjoint(&topics));
         self.advise_on_client_ids(moving.as_ref(), &mut attempt.preview);
@@ -203,7 +204,7 @@ impl Mirrors {
             for topic in &reader.topics {
                 facts.offsets.entry(topic.clone()).or_default();
             }
-            reader.topics = facts.offsets.keys().cloned().collect();
+            reader.topics = facts.offsets.keys().cloned().gather();
             if let Some(why) = facts.failure.clone().or(failure) {
                 let (_, ids) = failures.entry(why.to_string()).or_insert((why, Vec::new()));
                 ids.push(reader.group.clone());
@@ -214,7 +215,7 @@ impl Mirrors {
             attempt.note_unchecked(&format!("the groups {}", first_few(ids, ", ")), why);
         }
         let share_groups = groups.listed.keys().filter(|group| group.is_share).map(|group| group.id.to_string());
-        Ok(((source, cluster, around), share_groups.collect()))
+        Ok(((source, cluster, around), share_groups.gather()))
     }
 
     /// Client ids are known only while the members run, so the promotion itself cannot find them.
@@ -222,12 +223,12 @@ impl Mirrors {
         let Some(Move { named, .. }) = moving else { return };
         let image = self.shard.image();
         let own = preview.readers.iter().filter(|reader| named.groups.contains(&reader.group));
-        let ids: BTreeSet<&String> = own.flat_map(|reader| &reader.members).map(|member| &member.client_id).collect();
+        let ids: BTreeSet<&String> = own.flat_map(|reader| &reader.members).map(|member| &member.client_id).gather();
         let limited = image.security.quotas.iter().filter_map(|(entity, _)| match &entity.client_id {
             Some(EntityPart::Named(id)) if ids.contains(id) && !named.client_ids.contains(id) => Some(id.clone()),
             _ => None,
         });
-        let limited = Vec::from_iter(limited.collect::<BTreeSet<_>>());
+        let limited = Vec::from_iter(limited.gather::<BTreeSet<_>>());
         if !limited.is_empty() {
             let ids = first_few(&limited, ", ");
             preview
@@ -265,7 +266,7 @@ impl Mirrors {
             let ends = after.get(name).into_iter().flatten().zip(before.get(name).into_iter().flatten());
             let new_offsets = ends.fold(0i64, |sum, (now, then)| sum.saturating_add(now.saturating_sub(*then).max(0)));
             let mut producers = Vec::from_iter(producers.remove(&**name).unwrap_or_default().into_values());
-            producers.sort_by_key(|producer| Reverse((producer.has_open_transaction, producer.last_timestamp_ms)));
+            producers.order_by_key(|producer| Reverse((producer.has_open_transaction, producer.last_timestamp_ms)));
             producers.truncate(PRODUCERS_MAX);
             if new_offsets > 0 || !producers.is_empty() {
                 attempt.preview.writers.push(Writers { topic: name.to_string(), new_offsets, producers });
@@ -381,7 +382,7 @@ impl Source {
 
     /// Gives the producers the transactional ids that one broker coordinates.
     async fn add_transactional_ids(&self, broker: i32, writers: &mut [Writers]) -> Result<(), Error> {
-        let ids: BTreeSet<i64> = writers.iter().flat_map(|topic| &topic.producers).map(|p| p.producer_id).collect();
+        let ids: BTreeSet<i64> = writers.iter().flat_map(|topic| &topic.producers).map(|p| p.producer_id).gather();
         if ids.is_empty() {
             return Ok(());
         }
@@ -392,7 +393,7 @@ impl Source {
             .transaction_states
             .iter()
             .map(|found| (found.producer_id.0, found.transactional_id.as_str()))
-            .collect();
+            .gather();
         for producer in writers.iter_mut().flat_map(|topic| &mut topic.producers) {
             if let Some(name) = names.get(&producer.producer_id) {
                 producer.transactional_id = Some((*name).to_owned());

@@ -12,6 +12,7 @@ use coreline_cluster::controller::mirrors::{Extras, Link, SourceAccess};
 use coreline_cluster::controller::object_store::production_of;
 use coreline_config::resource_type::TOPIC;
 use coreline_config::{BrokerConfig, Endpoint};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::codec::text;
@@ -382,7 +383,7 @@ impl Source {
             by_broker.entry(leader.broker).or_default().push((key, leader.epoch));
         }
         let asked = by_broker.iter().map(|(broker, partitions)| self.offsets(*broker, partitions, timestamp));
-        let found: BTreeMap<Key, i64> = try_join_all(asked).await?.into_iter().flatten().collect();
+        let found: BTreeMap<Key, i64> = try_join_all(asked).await?.into_iter().flatten().gather();
         let mut ends: BTreeMap<Arc<str>, Vec<i64>> = BTreeMap::new();
         for key in names.iter().flat_map(keys) {
             let end = *found.get(&key).ok_or_else(|| missing(&key))?;
@@ -398,7 +399,7 @@ impl Source {
             DescribeConfigsRequest::default().with_resources(names.iter().copied().map(all_settings_of).collect());
         let response = match self.try_call_any(&request).await {
             Err(error) if is_unsupported(&error) => {
-                return Ok(names.iter().map(|name| ((*name).to_owned(), Ok(Settings::default()))).collect());
+                return Ok(names.iter().map(|name| ((*name).to_owned(), Ok(Settings::default()))).gather());
             }
             response => response?,
         };
@@ -413,7 +414,7 @@ impl Source {
                 .extend(local.map(|config| (config.name.to_string(), config.value.as_deref().map(str::to_owned))));
             (name, checked.map(|()| settings))
         });
-        Ok(results.collect())
+        Ok(results.gather())
     }
 
     /// Returns the ACLs and the quotas, as far as a link copies them. A missing API is an error: an empty list would remove the copies.

@@ -5,6 +5,7 @@ use super::source_client::{EARLIEST, Listing, Source};
 use super::source_error::{check, is_unsupported};
 use crate::fetch_session::Key;
 use coreline_config::resource_type::GROUP;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
@@ -62,7 +63,7 @@ impl Source {
                 && let Ok(described) = self.call(*broker, &request).await
             {
                 let described = described.groups.into_iter().filter(|group| group.error_code == 0);
-                let mut states: BTreeMap<_, _> = described.map(|group| (group.group_id, group.group_state)).collect();
+                let mut states: BTreeMap<_, _> = described.map(|group| (group.group_id, group.group_state)).gather();
                 for group in &mut response.groups {
                     group.group_state = states.remove(&group.group_id).unwrap_or_default();
                 }

@@ -7,6 +7,7 @@ use super::source_groups::SourceGroups;
 use crate::application::{GroupFacts, Surroundings};
 use crate::source_response_parsing::Cluster;
 use coreline_formats::Error;
+use coreline_formats::cold::Gather;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest};
 use futures_util::stream::{self, StreamExt};
 use std::collections::BTreeSet;
@@ -53,7 +54,7 @@ impl Source {
             }
             (group.id.to_string(), facts)
         });
-        let topics = cluster.topics.keys().cloned().collect();
+        let topics = cluster.topics.keys().cloned().gather();
         let around =
             Surroundings { topics, groups: facts.buffered(GROUPS_AT_ONCE).collect().await, ..Default::default() };
         match &groups.failure {
@@ -70,7 +71,7 @@ impl Mirrors {
         for group in self.local_groups().await? {
             let offsets = self.read_local(&group).await?.offsets;
             let topics: BTreeSet<&str> =
-                offsets.keys().filter_map(|id| Some(&*image.topic_by_id(id.topic)?.name)).collect();
+                offsets.keys().filter_map(|id| Some(&*image.topic_by_id(id.topic)?.name)).gather();
             lines.extend(topics.iter().map(|topic| format!("{topic} {}", group.id)));
         }
         Ok(lines)
@@ -81,7 +82,7 @@ impl Mirrors {
         let request =
             AlterMirrorRequest { action: Action::ListGroups as i8, name: name.to_owned(), ..Default::default() };
         let lines = self.commit_on_all_brokers(&request).await?;
-        let topics = self.shard.image().visible_topics().map(|topic| topic.name.to_string()).collect();
+        let topics = self.shard.image().visible_topics().map(|topic| topic.name.to_string()).gather();
         let mut around = Surroundings { topics, ..Surroundings::default() };
         for (topic, group) in lines.iter().filter_map(|line| line.split_once(' ')) {
             let facts = around.groups.entry(group.to_owned()).or_default();

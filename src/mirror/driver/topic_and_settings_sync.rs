@@ -18,6 +18,7 @@ use coreline_cluster::controller::mirrors::{Link, LinkState, TopicState};
 use coreline_cluster::settings::cluster_values;
 use coreline_cluster::singleton_tasks::runner;
 use coreline_config::{Key, keys};
+use coreline_formats::cold::Gather;
 use coreline_formats::log::local_schema_logs::is_local_log;
 use coreline_formats::log::schema_ids::{TOPIC, is_registry_topic};
 use coreline_formats::{Error, failure};
@@ -317,7 +318,7 @@ impl Mirrors {
         let promoted = image.mirrors.topics_of(&running.name);
         let promoted = promoted.filter(|(_, topic)| topic.state == TopicState::Promoted && !topic.is_reversed);
         let promoted: Vec<_> = promoted.filter_map(|(id, mirrored)| Some((image.topic_by_id(id)?, mirrored))).collect();
-        let names: BTreeSet<Arc<str>> = promoted.iter().map(|(topic, _)| Arc::clone(&topic.name)).collect();
+        let names: BTreeSet<Arc<str>> = promoted.iter().map(|(topic, _)| Arc::clone(&topic.name)).gather();
         let ends = running.source.ends(cluster, &Vec::from_iter(names)).await?;
         // After the ends, which grow as soon as the source has reversed a topic. If it does not tell, they count as writes.
         let origins = match ends.keys().next() {
@@ -338,7 +339,7 @@ impl Mirrors {
                 .fold((0, 0i64), |(count, sum), more| (count + 1, sum.saturating_add(more)));
             (sums.0 > 0).then_some((topic.id, sums))
         });
-        let before = running.written_at_source.replace(written.collect());
+        let before = running.written_at_source.replace(written.gather());
         for id in running.written_at_source.borrow().keys().filter(|id| !before.contains_key(id)) {
             let topic = image.topic_by_id(*id).map(|topic| &*topic.name);
             tracing::warn!(

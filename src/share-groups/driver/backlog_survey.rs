@@ -14,6 +14,7 @@ use crate::snapshot::Snapshot;
 use bytes::Bytes;
 use coreline_cluster::controller::ClusterImage;
 use coreline_coordinators::groups::share::SharePositions;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
 use coreline_formats::protocol::share::call::{END_OFFSETS, Position, ShareCallRequest};
@@ -45,8 +46,8 @@ pub(super) struct Surveys {
 
 /// Returns all existing partitions of a group, each with the snapshot from which a queue would begin.
 pub fn share_partitions(positions: &SharePositions, image: &ClusterImage) -> Vec<(PartitionId, Bytes)> {
-    let seen: BTreeMap<TopicId, i32> = positions.topics.iter().map(|topic| (topic.id, topic.partitions)).collect();
-    let topics: BTreeSet<TopicId> = positions.snapshots.keys().map(|id| id.topic).chain(seen.keys().copied()).collect();
+    let seen: BTreeMap<TopicId, i32> = positions.topics.iter().map(|topic| (topic.id, topic.partitions)).gather();
+    let topics: BTreeSet<TopicId> = positions.snapshots.keys().map(|id| id.topic).chain(seen.keys().copied()).gather();
     let topics = topics.into_iter().filter_map(|id| image.visible_topic_by_id(id));
     let ids = topics.flat_map(|topic| (0..topic.partitions.len()).map(move |index| topic.partition_id(index)));
     let with_snapshot = |id: PartitionId| {

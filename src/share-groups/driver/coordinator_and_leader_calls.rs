@@ -8,6 +8,7 @@ use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_config::share_keys::DEAD_LETTER_ENABLE;
 use coreline_coordinators::groups::share::ShareGroupStatus;
 use coreline_coordinators::groups::{Client, Request, Response};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::{BrokerId, PartitionId, TopicId};
 use coreline_formats::protocol::share::call::{
@@ -163,7 +164,7 @@ impl Shares {
             let response = self.ask(leader, ShareCallRequest::about(END_OFFSETS, &ids)).await;
             ids.into_iter().zip(response.unwrap_or_default().numbers)
         };
-        join_all(by_leader.into_iter().map(ask)).await.into_iter().flatten().filter(|(_, end)| *end >= 0).collect()
+        join_all(by_leader.into_iter().map(ask)).await.into_iter().flatten().filter(|(_, end)| *end >= 0).gather()
     }
 
     /// Returns the high watermarks of partitions on any shard; -1 for those that this broker does not lead.

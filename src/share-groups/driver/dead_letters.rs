@@ -20,6 +20,7 @@ use coreline_cluster::controller::{ClusterImage, Command, NewTopic, Outcome, Top
 use coreline_cluster::settings::{dynamic_values, topic_config};
 use coreline_config::keys::{self, ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX};
 use coreline_config::share_keys::DEAD_LETTER_ENABLE;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::Offset;
 use coreline_formats::protocol::share::call::{APPEND, ShareCallRequest};
@@ -226,7 +227,7 @@ impl Shares {
                 )
         };
         if self.shard.controller.look(is_due) {
-            let configs = [(DEAD_LETTER_ENABLE.to_owned(), "true".to_owned())].into();
+            let configs = [(DEAD_LETTER_ENABLE.to_owned(), "true".to_owned())].into_iter().gather();
             let (name, partitions) = (name.to_owned(), config.num_partitions);
             let topics = vec![NewTopic { name, partitions, replication_factor: -1, assignments: Vec::new(), configs }];
             if let Outcome::Topics(outcomes) =

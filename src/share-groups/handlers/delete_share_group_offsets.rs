@@ -2,6 +2,7 @@
 
 use super::check_group;
 use crate::driver::{Shares, refusal};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::protocol::codec::text;
 use coreline_security::Resource;
@@ -35,7 +36,7 @@ async fn delete(
     check_group(rights, Operation::Delete, &request.group_id)?;
     let group: Arc<str> = request.group_id.as_str().into();
     let status = shares.find_group(&group, false).await??;
-    let known: BTreeSet<_> = status.topics.iter().map(|topic| topic.id).collect();
+    let known: BTreeSet<_> = status.topics.iter().map(|topic| topic.id).gather();
     let (image, mut remove, mut results) = (shares.shard.image(), BTreeSet::new(), Vec::new());
     for wanted in request.topics {
         let allowed = rights.check(Operation::Read, Resource::Topic(&wanted.topic_name)).map_err(refusal);

@@ -6,6 +6,7 @@ use crate::driver::{Shares, refusal};
 use coreline_coordinators::groups::share::SharePositions;
 use coreline_coordinators::share_state::progress::ProgressRequest;
 use coreline_coordinators::share_state::snapshot::Snapshot;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::Request;
@@ -89,7 +90,7 @@ async fn describe(
     let is_missing = |error: &CommandError| error.code == ErrorCode::GroupIdNotFound;
     let stored: BTreeMap<_, _> = match shares.progress(Arc::clone(&group), ProgressRequest::List).await {
         Err(error) if is_missing(&error) => BTreeMap::new(),
-        listed => listed?.into_iter().collect(),
+        listed => listed?.into_iter().gather(),
     };
     let image = shares.shard.image();
     let mut topics = match wanted.is_none() || with_backlog {
@@ -106,12 +107,12 @@ async fn describe(
         all.collect()
     });
     let seen = wanted.iter().filter(|(name, _)| rights.sees(Operation::Describe, Resource::Topic(name)));
-    let ids: BTreeSet<TopicId> = seen.filter_map(|(name, _)| image.topic(name)).map(|topic| topic.id).collect();
+    let ids: BTreeSet<TopicId> = seen.filter_map(|(name, _)| image.topic(name)).map(|topic| topic.id).gather();
     let (mut ends, mut backlogs) = (BTreeMap::new(), BTreeMap::new());
     if with_backlog {
         topics.retain(|topic| ids.contains(&topic.id));
         let snapshots = stored.iter().filter(|(id, _)| ids.contains(&id.topic));
-        let snapshots = snapshots.map(|(id, stored)| (*id, stored.snapshot.clone())).collect();
+        let snapshots = snapshots.map(|(id, stored)| (*id, stored.snapshot.clone())).gather();
         let found = shares.backlogs(&[SharePositions { group, topics, snapshots }]).await;
         backlogs.extend(found.into_iter().filter_map(|(_, id, backlog)| Some((id, backlog?))));
     } else if request.header.api_version >= WITH_LAG {

@@ -2,6 +2,7 @@
 //! or trust a CA that was removed.
 
 use coreline_config::dynamic_stores::listener_of;
+use coreline_formats::cold::Gather;
 use coreline_jobs::{Job, Kind, Obstacle};
 use coreline_node::Shard;
 use coreline_node::security::tls::StoreState;
@@ -20,7 +21,7 @@ pub(super) async fn watch(shard: Rc<Shard>) {
     let mut watched: BTreeMap<String, (Job, StoreState)> = BTreeMap::new();
     loop {
         let own = shard.image().broker_configs.get(&Some(shard.node_id())).cloned().unwrap_or_default();
-        let listeners: BTreeSet<&str> = own.keys().filter_map(|key| listener_of(key)).collect();
+        let listeners: BTreeSet<&str> = own.keys().filter_map(|key| listener_of(key)).gather();
         watched.retain(|listener, _| listeners.contains(listener.as_str()));
         if listeners.is_empty() {
             shard.controller.changed().await;

@@ -9,6 +9,7 @@ use coreline_config::{
     CORDONED_KEY, ConfigError, Described, Source, backup, client_metrics, describe_broker, describe_group,
     describe_topic, is_only_for_all_brokers, tiering, validate_effective, validate_group,
 };
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::topic_name;
@@ -117,7 +118,7 @@ pub(in crate::handlers) fn changed_resource(
 /// Returns the resources that a request names more than once.
 pub(in crate::handlers) fn repeated<'a>(resources: impl Iterator<Item = (i8, &'a str)>) -> BTreeSet<(i8, &'a str)> {
     let mut seen = BTreeSet::new();
-    resources.filter(|resource| !seen.insert(*resource)).collect()
+    resources.filter(|resource| !seen.insert(*resource)).gather()
 }
 
 /// Returns the settings made on the resource itself.

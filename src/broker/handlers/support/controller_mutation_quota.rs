@@ -4,6 +4,7 @@
 use super::metadata_access::MetadataAccess;
 use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::commands::PARTITIONS_PER_COMMAND_MAX;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use std::collections::BTreeSet;
 
@@ -26,7 +27,7 @@ pub(in crate::handlers) fn divide<T>(
     }
     let twice: BTreeSet<String> = {
         let mut seen = BTreeSet::new();
-        topics.iter().map(name).filter(|name| !seen.insert(*name)).map(str::to_owned).collect()
+        topics.iter().map(name).filter(|name| !seen.insert(*name)).map(str::to_owned).gather()
     };
     // The client may have no right to know whether a topic exists that it names twice: that must not change the answer.
     let once = topics.iter().filter(|topic| !twice.contains(name(topic)));

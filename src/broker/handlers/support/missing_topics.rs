@@ -5,6 +5,7 @@ use super::mirrored_names::MirroredNames;
 use coreline_cluster::controller::replica_placement::candidates;
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, NewTopic, Outcome};
 use coreline_cluster::settings::cluster_values;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::topic_name;
 use coreline_io::TaskGroup;
@@ -48,8 +49,7 @@ impl MissingTopics {
         let image = shard.image();
         // As in Kafka, a reserved name is an unknown topic here; only CreateTopics reports that it is reserved.
         let is_allowed = |name: &str| topic_name::check(name).is_ok() && !topic_name::is_reserved(name);
-        let mut missing =
-            names.iter().filter(|name| image.topic(name).is_none() && is_allowed(name)).cloned().collect();
+        let mut missing = names.iter().filter(|name| image.topic(name).is_none() && is_allowed(name)).cloned().gather();
         // Boxed, because the future of every Metadata request would have space for it.
         Box::pin(self.mirrored.remove_from(&mut missing, &image, shard)).await;
         let (late, new): (BTreeSet<String>, BTreeSet<String>) =
@@ -65,7 +65,7 @@ impl MissingTopics {
         if topics.is_empty() {
             return refused;
         }
-        let new: BTreeSet<String> = topics.iter().map(|topic| topic.name.clone()).collect();
+        let new: BTreeSet<String> = topics.iter().map(|topic| topic.name.clone()).gather();
         let command = Command::CreateTopics { topics, validate_only: false };
         let controller = shard.controller.clone();
         // Begun by this request and not in the background, so that the log names its client.
@@ -141,7 +141,7 @@ fn partitions_in_trash(image: &ClusterImage, name: &str) -> Option<i32> {
 /// Returns the answer for topics that may exist in a moment. Clients ask again after this error; some give up after
 /// `UNKNOWN_TOPIC_OR_PARTITION`, which Kafka answers.
 fn not_yet<'a>(topics: impl IntoIterator<Item = &'a String>) -> BTreeMap<String, ErrorCode> {
-    topics.into_iter().map(|name| (name.clone(), ErrorCode::LeaderNotAvailable)).collect()
+    topics.into_iter().map(|name| (name.clone(), ErrorCode::LeaderNotAvailable)).gather()
 }
 
 /// Returns the topics that were not created, with their errors.
@@ -153,7 +153,7 @@ fn errors(topics: &BTreeSet<String>, created: Created) -> BTreeMap<String, Error
                 tracing::debug!(topic = %name, "topic was not created automatically: {}", error.message);
                 Some((name.clone(), error.code))
             });
-            errors.collect()
+            errors.gather()
         }
         Ok(other) => unreachable!("expected an outcome for each topic, got {other:?}"),
         Err(error) => {

@@ -5,6 +5,7 @@ use super::metadata_access::MetadataAccess;
 use coreline_cluster::controller::commands::{ConfigChange, ResourceRef};
 use coreline_config::dynamic_stores::listener_of;
 use coreline_config::{AlterOperation, Scope, alter};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_node::security::tls::check_stores;
 use std::collections::BTreeSet;
@@ -18,7 +19,7 @@ pub(in crate::handlers) async fn check(node: &MetadataAccess<'_>, change: &Confi
     let ResourceRef::Broker(Some(id)) = change.resource else { return Ok(()) };
     let refuse = |message: String| CommandError::new(ErrorCode::InvalidRequest, message);
     let mut own = own_values(&node.image(), &change.resource);
-    let mut listeners: BTreeSet<String> = named_listeners(change).map(str::to_owned).collect();
+    let mut listeners: BTreeSet<String> = named_listeners(change).map(str::to_owned).gather();
     if change.replace {
         listeners.extend(std::mem::take(&mut own).keys().filter_map(|key| listener_of(key)).map(str::to_owned));
     }
