@@ -12,6 +12,7 @@ use coreline_config::deletion::{is_protected, protected_message};
 use coreline_config::retention::{Sources, defaults_of_file};
 use coreline_config::tiering::{URL, is_enabled};
 use coreline_config::{AUTHORIZER_KEY, BrokerConfig, DynamicValues, Source, backup};
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::log::checked_lines::comment_for;
 use coreline_formats::{Error, failure};
@@ -106,7 +107,7 @@ fn encode(defaults: &BTreeMap<String, String>) -> String {
 fn decode(note: &[u8]) -> Option<BTreeMap<String, String>> {
     let text = std::str::from_utf8(note).ok()?;
     let pairs = text.lines().skip(1).filter_map(|line| line.split_once('='));
-    let defaults: BTreeMap<String, String> = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+    let defaults: BTreeMap<String, String> = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).gather();
     (encode(&defaults) == text).then_some(defaults)
 }
 

@@ -9,6 +9,7 @@ use super::unknown_key_checks::is_accepted_unread;
 use super::unsupported_kafka_keys::is_secret;
 use super::value::{ConfigError, items, parse_value};
 use super::{client_metrics, policy};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -157,13 +158,13 @@ pub fn alter(
 
 fn appended(now: &str, more: &str) -> String {
     let mut all: Vec<&str> = items(now).collect();
-    let mut seen: BTreeSet<&str> = all.iter().copied().collect();
+    let mut seen: BTreeSet<&str> = all.iter().copied().gather();
     all.extend(items(more).filter(|item| seen.insert(item)));
     all.join(",")
 }
 
 fn subtracted(now: &str, less: &str) -> String {
-    let gone: BTreeSet<&str> = items(less).collect();
+    let gone: BTreeSet<&str> = items(less).gather();
     items(now).filter(|item| !gone.contains(item)).collect::<Vec<_>>().join(",")
 }
 

@@ -7,6 +7,7 @@ use super::typed_key::Key;
 use super::unsupported_kafka_keys::key_of_listener;
 use super::value::items;
 use super::{BrokerConfig, keys};
+use coreline_formats::cold::Gather;
 use coreline_security::quota_throttling::{QuotaWindows, Windows};
 use coreline_security::settings::ListenerSecurity;
 use std::collections::BTreeMap;
@@ -67,9 +68,9 @@ pub(super) fn address_limits(text: &str) -> Option<BTreeMap<IpAddr, usize>> {
     let pair = |item: &str| {
         let (address, number) = item.rsplit_once(':')?;
         let address = address.trim().trim_start_matches('[').trim_end_matches(']');
-        Some((address.parse::<IpAddr>().ok()?.to_canonical(), number.trim().parse().ok()?))
+        Some((address.parse::<IpAddr>().ok()?.to_canonical(), number.trim().parse::<usize>().ok()?))
     };
-    items(text).map(pair).collect()
+    items(text).map(|item| pair(item).ok_or(())).try_gather().ok()
 }
 
 /// Returns the definition of `listener.name.NAME.KEY`, if the key is one of the limits that single listeners have.

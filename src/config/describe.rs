@@ -7,6 +7,7 @@ use super::keys::BROKER_KEYS;
 use super::keys::topic::TOPIC_KEYS;
 use super::topic::{effective, sources};
 use super::unsupported_kafka_keys;
+use coreline_formats::cold::Gather;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -172,7 +173,7 @@ pub fn describe_broker(broker: &BrokerConfig, dynamic: DynamicValues<'_>) -> Vec
         entry(name.into(), &Definition::new(name, Kind::String).with_doc(doc).dynamic())
     });
     let set: BTreeSet<&String> =
-        [dynamic.broker, dynamic.default].into_iter().flatten().flat_map(BTreeMap::keys).collect();
+        [dynamic.broker, dynamic.default].into_iter().flatten().flat_map(BTreeMap::keys).gather();
     let named = set.into_iter().filter_map(|name| {
         Some(entry(name.clone().into(), &Definition { dynamic: true, default: None, ..*named_key(name)? }))
     });

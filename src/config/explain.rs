@@ -8,6 +8,7 @@ use super::unknown_key_checks::key_of_one;
 use super::unsupported_kafka_keys::is_secret;
 use super::value::HIDDEN;
 use super::{BrokerConfig, keys};
+use coreline_formats::cold::Gather;
 use std::collections::BTreeMap;
 
 /// Where a value comes from.
@@ -58,7 +59,7 @@ pub struct Explained {
 /// Returns the effective value of every key of a broker, then the other settings. `settings` are those from which `config`
 /// was read, and after them those of the metadata. Of two for one key, the later one counts. Secrets are hidden.
 pub fn explain(config: &BrokerConfig, settings: &[Setting]) -> Vec<Explained> {
-    let last: BTreeMap<&str, &Setting> = settings.iter().map(|setting| (setting.key.as_str(), setting)).collect();
+    let last: BTreeMap<&str, &Setting> = settings.iter().map(|setting| (setting.key.as_str(), setting)).gather();
     let without_effect =
         |key: &str| config.unused.iter().find(|unused| unused.key == key).map(|unused| unused.why.clone());
     let find = |source: Source, name: &str| {

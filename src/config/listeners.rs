@@ -12,6 +12,7 @@
 use super::keys;
 use super::unknown_key_checks::Unused;
 use super::value::ConfigError;
+use coreline_formats::cold::Order;
 use coreline_formats::{Error, failure};
 use coreline_security::SecurityProtocol;
 use coreline_security::settings::{ListenerSecurity, SettingError};
@@ -166,7 +167,7 @@ pub(super) fn read_listeners(settings: &ListenerSettings, secure: Secure<'_>) ->
     }
     let protocols = read_protocols(&settings.protocols)?;
     let (mut controllers, clients): (Vec<Named>, Vec<Named>) = all.into_iter().partition(is_controller);
-    controllers.sort_by_key(place);
+    controllers.order_by_key(place);
     // A broker alone does not open the listener, but connects to it.
     let named = settings.controllers.first().filter(|_| controllers.is_empty());
     let controller = match (controllers.first(), named) {

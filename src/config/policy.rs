@@ -15,6 +15,7 @@ use super::key_definition::{Definition, Kind, Rule};
 use super::topic::effective;
 use super::value::{items, parse_value};
 use super::{BrokerConfig, DynamicValues};
+use coreline_formats::cold::Gather;
 use coreline_formats::pattern::Pattern;
 use coreline_formats::{Error, failure};
 use std::cell::OnceCell;
@@ -305,14 +306,14 @@ pub fn check_all(cluster: &Settings) -> Result<(), Error> {
 pub fn limited_keys(cluster: &Settings) -> BTreeSet<&str> {
     let rules = settings_of_policies(cluster).filter_map(|(key, _)| Some(split(key)?.1));
     let names = rules.flat_map(|rule| [rule, rule.trim_start_matches("local.")]);
-    names.filter(|name| super::TOPIC_KEYS.iter().any(|topic| topic.key.name == *name)).collect()
+    names.filter(|name| super::TOPIC_KEYS.iter().any(|topic| topic.key.name == *name)).gather()
 }
 
 /// Returns a node's defaults of the topic settings that the policies of its cluster limit.
 pub fn defaults(config: &BrokerConfig, dynamic: DynamicValues<'_>) -> Settings {
     let names = dynamic.default.map(limited_keys).unwrap_or_default();
     let keys = super::TOPIC_KEYS.iter().filter(|topic| names.contains(topic.key.name));
-    keys.map(|topic| (topic.key.name.to_owned(), effective(topic, config, dynamic, &Settings::new()))).collect()
+    keys.map(|topic| (topic.key.name.to_owned(), effective(topic, config, dynamic, &Settings::new()))).gather()
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Parses `server.properties`, which has the text format of Java's `Properties`.
 
+use coreline_formats::cold::Gather;
 use coreline_formats::text::Unchecked;
 use coreline_formats::{Error, failure};
 use std::collections::BTreeMap;
@@ -74,7 +75,7 @@ pub fn parse_properties(text: &str) -> Result<Vec<Property>, PropertiesError> {
             (false, _) => found.push(Property { line, key, value }),
         }
     }
-    let last: BTreeMap<String, usize> = found.iter().map(|p| (p.key.clone(), p.line)).collect();
+    let last: BTreeMap<String, usize> = found.iter().map(|p| (p.key.clone(), p.line)).gather();
     found.retain(|p| last[&p.key] == p.line);
     Ok(found)
 }

@@ -4,6 +4,7 @@ use super::BrokerConfig;
 use super::find_key::broker_row;
 use super::keys::topic::TOPIC_KEYS;
 use super::shared_defaults::fill_in;
+use coreline_formats::cold::Gather;
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -84,7 +85,7 @@ impl BrokerConfig {
         let inherited = self.reloads.inherited();
         let (old, new) = (self.texts(), &fill_in(later.texts(), &inherited));
         let (mut texts, mut reloaded) = (old.clone(), Reloaded::default());
-        let keys: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
+        let keys: BTreeSet<&String> = old.keys().chain(new.keys()).gather();
         for key in keys.into_iter().filter(|key| old.get(*key) != new.get(*key) && counts_in_file(key)) {
             if !changes_at_run_time(key) {
                 let has_changed = value_or_default(old, key) != value_or_default(new, key);

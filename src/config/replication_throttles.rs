@@ -5,6 +5,7 @@ use super::describe::DynamicValues;
 use super::keys;
 use super::typed_key::Key;
 use super::value::items;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{BrokerId, PartitionIndex};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,7 +45,7 @@ impl Replicas {
             let (partition, broker) = item.split_once(':')?;
             Some((partition.parse().ok()?, broker.parse().ok()?))
         };
-        Self::These(items(text).filter_map(pair).collect())
+        Self::These(items(text).filter_map(pair).gather())
     }
 
     fn contain(&self, partition: PartitionIndex, broker: BrokerId) -> bool {

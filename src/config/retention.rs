@@ -3,6 +3,7 @@
 //! The count is an upper bound: brokers delete whole segments, and compaction only records whose key appears again.
 
 use super::{BrokerConfig, DynamicValues, Source, keys, topic, topic_key};
+use coreline_formats::cold::Gather;
 use std::collections::BTreeMap;
 
 /// The settings of a topic that decide which records it keeps.
@@ -34,7 +35,7 @@ pub fn defaults_of_file(config: &BrokerConfig) -> BTreeMap<String, String> {
         let value = topic::effective(definition, config, DynamicValues::default(), &BTreeMap::new());
         Some((definition.synonyms.first()?.0.to_owned(), value))
     };
-    KEYS.iter().filter_map(default).collect()
+    KEYS.iter().filter_map(default).gather()
 }
 
 /// The values of [`KEYS`] for one topic from all sources, as DescribeConfigs lists them among the synonyms. The key of the map

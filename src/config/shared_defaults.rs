@@ -25,6 +25,7 @@ use super::BrokerConfig;
 use super::describe::{DynamicValues, Source, describe_broker};
 use super::key_definition::KeyScope;
 use super::resource_type::BROKER;
+use coreline_formats::cold::{Gather, Order};
 use coreline_formats::{Error, failure};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
@@ -79,8 +80,8 @@ impl BrokerDefaults {
         }
         let synonyms = result.configs.iter().flat_map(|config| &config.synonyms);
         let found = Self::from_rows(synonyms.map(|row| (row.source, row.name.as_str(), row.value.as_deref())))?;
-        let told: BTreeSet<&str> = result.configs.iter().map(|config| config.name.as_str()).collect();
-        let unknown = SETTINGS.iter().map(|setting| setting.key.name).filter(|name| !told.contains(name)).collect();
+        let told: BTreeSet<&str> = result.configs.iter().map(|config| config.name.as_str()).gather();
+        let unknown = SETTINGS.iter().map(|setting| setting.key.name).filter(|name| !told.contains(name)).gather();
         Ok(Self { unknown, ..found })
     }
 
@@ -122,7 +123,7 @@ impl BrokerDefaults {
             let value = self.find(setting, EFFECTIVE).filter(|value| *value != setting.default)?;
             Some((setting.key.name.to_owned(), value.to_owned()))
         });
-        values.collect()
+        values.gather()
     }
 
     /// Returns the values of the broker's file that [decide](crate::retention::decides) which records are kept, each under the key
@@ -131,7 +132,7 @@ impl BrokerDefaults {
         let deciding = SETTINGS.iter().filter(|setting| crate::retention::decides(setting.key.name));
         deciding
             .filter_map(|setting| Some((setting.key.name.to_owned(), self.find(setting, OF_FILE)?.to_owned())))
-            .collect()
+            .gather()
     }
 
     /// Returns the canonical form of a `value` that another cluster had for `key`, if this broker should take it over: the broker has
@@ -182,7 +183,7 @@ fn values_of(
     }
     let mut values = Vec::from_iter(by_value);
     // A line is forgotten more often than it is added by mistake.
-    values.sort_by_key(|(value, ids)| Reverse((setting.safety(value), ids.len(), *value != setting.default)));
+    values.order_by_key(|(value, ids)| Reverse((setting.safety(value), ids.len(), *value != setting.default)));
     values
 }
 

@@ -14,6 +14,7 @@ use super::unsupported_kafka_keys::{
     OF_IMAGES, OF_PLUGINS, RefusedKey, key_of_listener, refused_key, why_without_effect,
 };
 use super::value::{ConfigError, parse_value};
+use coreline_formats::cold::Gather;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A misspelled key differs from the right one by at most this many characters.
@@ -67,7 +68,7 @@ pub(super) struct Recognition {
 
 /// Recognizes all settings and checks their values. Of several values for a key the last one counts.
 pub(super) fn recognize_all(settings: &[(String, String)]) -> Recognition {
-    let last: BTreeMap<String, String> = settings.iter().cloned().collect();
+    let last: BTreeMap<String, String> = settings.iter().cloned().gather();
     let has_plugins = names_plugin(&last);
     let (mut found, mut seen) = (Recognition::default(), BTreeSet::new());
     for key in settings.iter().map(|(key, _)| key).filter(|key| seen.insert(*key)) {

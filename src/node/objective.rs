@@ -3,6 +3,7 @@
 //! Both may be on different cores. Each shard counts by itself, and adds its counts to those of the node twice per period. The
 //! shard that finds a period over decides. No shard waits for another one, and no timer runs.
 
+use coreline_formats::cold::Order;
 use coreline_formats::protocol::describe_objective::{DescribeObjectiveResponse, ThrottledRow};
 use coreline_io::Monotonic;
 use coreline_pacing::fair_share::load_meter::{Bucket, LIGHT_BYTES_PER_SECOND};
@@ -70,7 +71,7 @@ impl Counts {
         };
         self.throttled.retain(|(row, at)| !is_same(row) && now.since(*at) < NAMED_FOR);
         self.throttled.push((client, now));
-        self.throttled.sort_by_key(|(row, _)| Reverse(row.bytes_per_second));
+        self.throttled.order_by_key(|(row, _)| Reverse(row.bytes_per_second));
         self.throttled.truncate(NAMED_MAX);
     }
 }

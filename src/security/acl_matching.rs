@@ -9,6 +9,7 @@ use super::principal::{GROUP, Principal};
 use super::roles::{Groups, HashedName, NO_GROUPS, Roles};
 use crate::acl_hosts::Hosts;
 use core::net::IpAddr;
+use coreline_formats::cold::Gather;
 use coreline_formats::cow_map::CowMap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -393,7 +394,7 @@ impl Acls {
         rules
             .flat_map(|rules| for_client(rules, client).chain(of_groups(rules)))
             .filter(|acl| covers(acl, operation))
-            .collect()
+            .gather()
     }
 
     /// Returns true if ACLs allow a client an operation on some resource of a kind. Implied operations do not count, as
@@ -415,7 +416,7 @@ impl Acls {
             .filter(|acl| [operation, Operation::All].contains(&acl.operation))
             .partition(|acl| acl.permission == Permission::Deny);
         let denied: BTreeSet<(PatternKind, &str)> =
-            denied.into_iter().map(|acl| (acl.pattern, acl.name.as_str())).collect();
+            denied.into_iter().map(|acl| (acl.pattern, acl.name.as_str())).gather();
         let is_free = |acl: &Acl| {
             let mut beginnings = (1..=acl.name.len()).filter_map(|length| acl.name.get(..length));
             !denied.contains(&(acl.pattern, acl.name.as_str()))

@@ -16,6 +16,7 @@ mod tests;
 
 use super::secret::Secret;
 use super::settings::{Store, StoreSource};
+use coreline_formats::cold::Order;
 use coreline_formats::{Error, failure};
 use pkcs8::der::asn1::{AnyRef, BitStringRef};
 use pkcs8::der::{Decode, Encode, Tag, TagNumber};
@@ -83,7 +84,7 @@ pub(super) fn read_keys(store: &Store, file: Option<&[u8]>) -> Result<Vec<Identi
     if found.is_empty() || found.iter().any(|entry| entry.chain.is_empty()) {
         return Err(in_store("expected a private key and its certificate".into()));
     }
-    found.sort_by(|one, other| one.alias.cmp(&other.alias));
+    found.order_by(|one, other| one.alias.cmp(&other.alias));
     let identity = |entry: KeyEntry| Ok(Identity { key: entry.key.open(store).map_err(in_store)?, chain: entry.chain });
     found.into_iter().map(identity).collect()
 }

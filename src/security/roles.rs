@@ -10,6 +10,7 @@
 use crate::acl_binding::WILDCARD;
 use crate::acl_matching::hash_of;
 use crate::principal::{GROUP, Principal};
+use coreline_formats::cold::Order;
 use coreline_formats::cow_map::CowMap;
 use coreline_formats::{Error, failure};
 use serde::{Deserialize, Serialize};
@@ -65,7 +66,7 @@ fn hashed(name: &str) -> HashedName {
 
 impl Groups {
     fn of_hashed(mut all: Vec<HashedName>) -> Self {
-        all.sort();
+        all.order();
         all.dedup();
         Self { names: (!all.is_empty()).then(|| all.into()), claim: None, is_incomplete: false }
     }

@@ -8,6 +8,7 @@ use super::key_store::{certificates_of, place, read_trusted};
 use super::settings::{ClientAuth, TlsSettings, TlsVersion};
 use crate::own_certificates::own_certificates;
 use coreline_formats::Error;
+use coreline_formats::cold::Order;
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::Ticketer;
@@ -129,7 +130,7 @@ fn provider(settings: &TlsSettings) -> Result<Arc<CryptoProvider>, CertificateEr
             settings.cipher_suites.iter().position(|allowed| *allowed == name)
         };
         provider.cipher_suites.retain(|suite| place(suite).is_some());
-        provider.cipher_suites.sort_by_key(place);
+        provider.cipher_suites.order_by_key(place);
         if provider.cipher_suites.is_empty() {
             return Err(CertificateError(format!("ssl.cipher.suites: expected some of {}", all.join(", "))));
         }

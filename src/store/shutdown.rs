@@ -11,6 +11,7 @@ use crate::recovery::clean_shutdown::{CleanMark, write_clean};
 use crate::recovery::journal_contents::JournalContents;
 use crate::storage::Storage;
 use crate::types::StoreError;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_io::{IoResult, Monotonic};
 use futures_util::{StreamExt, stream};
@@ -174,7 +175,7 @@ impl Shutdown {
         let settled =
             |p: &Partition| p.with(|log| log.segments.iter().all(|s| !s.has_unsettled_indexes())) == Some(true);
         let unused = self.common.partitions.all().into_iter().filter(|p| !settled(p)).map(|p| p.dir_name());
-        unused.filter(|name| self.contents.is_unsettled(name)).collect()
+        unused.filter(|name| self.contents.is_unsettled(name)).gather()
     }
 
     /// Waits until no commit is in progress or queued.

@@ -17,6 +17,7 @@ use crate::reads::read::with_ends;
 use crate::recovery::Loader;
 use crate::storage::Storage;
 use crate::types::{EndOffsets, ReadError, StoreError, read_failed, store_failed};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_formats::log::compaction::CleanerCheckpoint;
@@ -236,7 +237,7 @@ impl Truncation {
         let found = self.storage.files.list(&dir).await.map_err(read_failed)?;
         let found = found.iter().filter_map(|e| parse_file_name(&e.name));
         let snapshots = found.filter(|(at, kind)| *kind == FileKind::Snapshot && *at > offset).map(|(at, _)| at);
-        let snapshots: BTreeSet<i64> = snapshots.collect();
+        let snapshots: BTreeSet<i64> = snapshots.gather();
         // The checkpoint of compaction may be after the new log end, so the next compaction begins at the log start offset.
         // That changes first: if a crash left it beside a shorter log, what follows would count as compacted.
         let mut gone: Vec<PartitionPath> = Vec::new();

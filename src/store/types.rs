@@ -6,6 +6,7 @@ use crate::shared::shared_cleaner::SharedCleaner;
 use crate::shared::shared_disk::SharedDisk;
 use crate::shared::startup_reads::StartupReads;
 use bytes::Bytes;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, TopicId};
 pub use coreline_formats::log::append_validation::RecordError;
@@ -783,7 +784,7 @@ impl TopicIntake {
         if one.is_empty() {
             return other;
         }
-        let mut all: BTreeMap<TopicId, Self> = one.into_iter().collect();
+        let mut all: BTreeMap<TopicId, Self> = one.into_iter().gather();
         for (topic, more) in other {
             let sum = all.entry(topic).or_default();
             sum.bytes += more.bytes;

@@ -69,8 +69,8 @@ const EDGES_WITHOUT_IO: &[(&str, Edges)] = &[
             ("internal_topics", &["log", "protocol"]),
             ("text", &[]),
             // `lib` is where the macro `failure!` is exported.
-            ("protocol", &["ids", "error", "error_code", "lib"]),
-            ("log", &["ids", "error", "error_code", "cow_map", "lib", "text"]),
+            ("protocol", &["cold", "ids", "error", "error_code", "lib"]),
+            ("log", &["cold", "ids", "error", "error_code", "cow_map", "lib", "text"]),
         ],
     ),
     (

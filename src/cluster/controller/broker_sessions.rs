@@ -2,6 +2,7 @@
 //! broker a whole session before it fences one.
 
 use super::image::{ClusterImage, Member};
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::log::journal::salvage::LogEnd;
 use serde::{Deserialize, Serialize};
@@ -60,7 +61,7 @@ impl Sessions {
 
     /// Begins a session for every broker of the cluster: this node has become the active controller.
     pub fn begin(&mut self, image: &ClusterImage, now: Duration) {
-        self.heard = image.brokers.keys().map(|id| (*id, now)).collect();
+        self.heard = image.brokers.keys().map(|id| (*id, now)).gather();
         self.lacking.clear();
         self.disks.clear();
     }
@@ -105,7 +106,7 @@ impl Sessions {
         log_ends: &[(PartitionId, LogEnd)],
         now: Duration,
     ) {
-        let (partitions, log_ends) = (partitions.iter().copied().collect(), log_ends.iter().copied().collect());
+        let (partitions, log_ends) = (partitions.iter().copied().gather(), log_ends.iter().copied().gather());
         self.lacking.insert(id, LackingBroker { epoch, heard: now, partitions, log_ends });
     }
 

@@ -13,6 +13,7 @@
 //! changes from one interval to the next, and the hottest of all may have no partition that can move. With many cores,
 //! one is always hot by chance, so averages are long and a core must stay hot for a while.
 
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -286,7 +287,7 @@ impl Balancer {
         // A partition that is no longer among the heaviest takes its average to the rest. Otherwise a core with many
         // similar partitions would seem less loaded than it is.
         let has_rest = |one: &&Placed| one.partition == rest_id(one.shard) && one.load.cost() > 0;
-        let mut rests: BTreeMap<u16, u64> = placed.iter().filter(has_rest).map(|one| (one.shard, 0)).collect();
+        let mut rests: BTreeMap<u16, u64> = placed.iter().filter(has_rest).map(|one| (one.shard, 0)).gather();
         self.averages.retain(|_, average| {
             let rest = rests.get_mut(&average.shard).filter(|_| !average.is_listed);
             rest.map(|rest| *rest += average.cost).is_none()

@@ -21,6 +21,7 @@ use super::records::{ConfigResource, MetadataRecord};
 use super::security::SecurityChange;
 use bytes::BytesMut;
 use coreline_config::dynamic_stores::is_credential;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::BrokerId;
 use coreline_security::keyring::{self, KeyId, KeyIds, Keyring, Place};
 use coreline_security::protocol::ScramHash;
@@ -92,7 +93,7 @@ impl EncryptionImage {
 
 /// Returns the other nodes of the cluster, also those that are down, with their keys.
 fn others(image: &ClusterImage, node: BrokerId) -> impl Iterator<Item = (BrokerId, Option<&KeyIds>)> {
-    let all: BTreeSet<BrokerId> = image.brokers.keys().copied().chain(image.voters.values().map(|v| v.node)).collect();
+    let all: BTreeSet<BrokerId> = image.brokers.keys().copied().chain(image.voters.values().map(|v| v.node)).gather();
     all.into_iter().filter(move |other| *other != node).map(|other| (other, image.encryption.nodes.get(&other)))
 }
 

@@ -7,6 +7,7 @@ use super::features::{
 };
 use super::image::ClusterImage;
 use super::records::MetadataRecord;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::{Error, failure};
@@ -60,7 +61,7 @@ pub(super) fn update_features(
     updates: &[FeatureUpdate],
 ) -> Result<Vec<MetadataRecord>, CommandError> {
     // As in Kafka, the last of several updates of one feature counts.
-    let updates: BTreeMap<&str, &FeatureUpdate> = updates.iter().map(|update| (update.name.as_str(), update)).collect();
+    let updates: BTreeMap<&str, &FeatureUpdate> = updates.iter().map(|update| (update.name.as_str(), update)).gather();
     let mut records = Vec::new();
     for (name, update) in updates {
         let current = image.feature_level(name);

@@ -12,6 +12,7 @@
 //! - It ignores an unknown Raft message. Require a level.
 
 use super::records::MetadataRecord;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -116,7 +117,7 @@ impl Default for SupportedLevels {
 
 impl FromIterator<(String, (i16, i16))> for SupportedLevels {
     fn from_iter<I: IntoIterator<Item = (String, (i16, i16))>>(levels: I) -> Self {
-        Self(levels.into_iter().collect())
+        Self(levels.into_iter().gather())
     }
 }
 

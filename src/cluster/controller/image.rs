@@ -17,6 +17,7 @@ use super::replicas_by_core::ReplicasByCore;
 use super::security::SecurityImage;
 use super::trash::{FormerName, Trashed};
 use super::voters::Voters;
+use coreline_formats::cold::Gather;
 use coreline_formats::cow_map::CowMap;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::internal_topics::InternalKind;
@@ -411,7 +412,7 @@ impl ClusterImage {
                 self.removed_brokers.insert(*id, *epoch);
             }
             MetadataRecord::VotersChanged { voters } => {
-                self.voters = voters.iter().map(|voter| (voter.id, voter.clone())).collect();
+                self.voters = voters.iter().map(|voter| (voter.id, voter.clone())).gather();
                 self.controllers.retain(|id, _| self.voters.contains_key(id));
             }
             MetadataRecord::ControllerRegistered { id, levels } => {

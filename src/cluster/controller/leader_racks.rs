@@ -13,6 +13,7 @@
 use super::broker_list::BrokerList;
 use super::image::{ClusterImage, PartitionImage, TopicImage};
 use coreline_config::racks::LEADER_RACKS;
+use coreline_formats::cold::Order;
 use coreline_formats::ids::BrokerId;
 use std::collections::BTreeMap;
 
@@ -70,7 +71,7 @@ impl<'a> LeaderRacks<'a> {
     /// Returns the replicas of a partition in the order in which they lead.
     pub fn in_order(self, image: &ClusterImage, partition: &PartitionImage) -> BrokerList {
         let mut replicas = partition.replicas.clone();
-        replicas.sort_by_key(|id| self.rank_of(image, *id));
+        replicas.order_by_key(|id| self.rank_of(image, *id));
         replicas
     }
 

@@ -4,6 +4,7 @@
 use super::features::SupportedLevels;
 use super::node_messages::{Follower, Observer};
 use super::voters::Voter;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::BrokerId;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -110,7 +111,7 @@ impl Followers {
         nodes: impl Iterator<Item = BrokerId>,
         voters: impl Iterator<Item = &'a Voter>,
     ) -> BTreeMap<BrokerId, Duration> {
-        let mut contacts: BTreeMap<BrokerId, Duration> = nodes.map(|node| (node, self.since)).collect();
+        let mut contacts: BTreeMap<BrokerId, Duration> = nodes.map(|node| (node, self.since)).gather();
         let voters = voters.filter_map(|voter| Some((voter.node, self.voters.get(&voter.id)?.heard)));
         for (node, heard) in voters.chain(self.observers.values().map(|seen| (seen.observer.node, seen.heard))) {
             contacts.entry(node).and_modify(|last| *last = heard.monotonic.max(*last));

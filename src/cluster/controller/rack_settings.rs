@@ -3,6 +3,7 @@
 use super::image::{ClusterImage, PartitionImage};
 use coreline_config::racks::{KEEP_RACKS, MIN_RACKS, MIN_RACKS_CAP};
 use coreline_config::{BrokerConfig, keys};
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::{Error, failure};
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +32,7 @@ pub(super) fn rack_of(image: &ClusterImage, id: BrokerId) -> Option<&str> {
 
 /// Returns the number of racks that these brokers are in.
 fn count_racks<'a>(ids: impl Iterator<Item = BrokerId>, rack_of: impl Fn(BrokerId) -> Option<&'a str>) -> usize {
-    ids.filter_map(rack_of).collect::<BTreeSet<_>>().len()
+    ids.filter_map(rack_of).gather::<BTreeSet<&str>>().len()
 }
 
 impl RackSettings {

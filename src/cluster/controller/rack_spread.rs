@@ -5,6 +5,7 @@
 //! its part of the replicas that a partition has beyond one in each rack, and no others. While there is at most one rack,
 //! nothing can be spread, and all brokers are alike.
 
+use coreline_formats::cold::Gather;
 use std::collections::BTreeSet;
 
 /// The racks of a cluster's brokers.
@@ -17,7 +18,7 @@ pub struct RackSpread {
 impl RackSpread {
     /// Counts the racks of these brokers.
     pub fn of<'a>(brokers: impl IntoIterator<Item = Option<&'a str>>) -> Self {
-        Self { racks: brokers.into_iter().flatten().collect::<BTreeSet<_>>().len() }
+        Self { racks: brokers.into_iter().flatten().gather::<BTreeSet<&str>>().len() }
     }
 
     /// Returns the rack that a broker counts in.

@@ -20,6 +20,7 @@ mod term_history;
 use super::raft_log::{Replayed, SnapshotFile};
 use super::raft_wire::{decode_voter_change, encode_voter_change};
 use bytes::Bytes;
+use coreline_formats::cold::Order;
 use coreline_formats::ids::mix;
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState, Entry, EntryType, HardState, Message, MessageType,
@@ -307,7 +308,7 @@ impl RaftNode {
         let all = self.raw.raft.prs().iter();
         let voter = |(id, progress): (&u64, &raft::Progress)| VoterProgress { id: *id, durable: progress.matched };
         let mut found: Vec<VoterProgress> = all.map(voter).collect();
-        found.sort_by_key(|voter| voter.id);
+        found.order_by_key(|voter| voter.id);
         found
     }
 

@@ -17,6 +17,7 @@
 use super::image::{ClusterImage, PartitionImage};
 use super::leader_racks::LeaderRacks;
 use super::rack_spread::RackSpread;
+use coreline_formats::cold::Order;
 use coreline_formats::ids::{BrokerId, mix};
 use coreline_formats::{Error, failure};
 use std::collections::BTreeMap;
@@ -110,7 +111,7 @@ fn ring<'a>(brokers: &[Candidate<'a>], spread: RackSpread, fenced: bool) -> Vec<
     }
     let mut ring: Vec<_> = racks.into_values().flat_map(|brokers| brokers.into_iter().enumerate()).collect();
     // Stable: within a turn, the racks keep their order.
-    ring.sort_by_key(|(turn, _)| *turn);
+    ring.order_by_key(|(turn, _)| *turn);
     ring.into_iter().map(|(_, broker)| broker).collect()
 }
 

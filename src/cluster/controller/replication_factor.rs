@@ -11,6 +11,7 @@
 use super::leader_racks::LeaderRacks;
 use super::rack_spread::RackSpread;
 use super::replica_placement::Candidate;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::BrokerId;
 use std::collections::BTreeMap;
 
@@ -29,7 +30,7 @@ impl<'a> ReplicaChooser<'a> {
     /// Creates a chooser for a topic whose partitions have these replicas. Only brokers that are not fenced get more.
     pub fn new<'p>(brokers: &[Candidate<'a>], partitions: impl IntoIterator<Item = &'p [BrokerId]>) -> Self {
         let serving = brokers.iter().filter(|broker| !broker.fenced);
-        let racks = serving.map(|broker| (broker.id, broker.rack)).collect();
+        let racks = serving.map(|broker| (broker.id, broker.rack)).gather();
         let mut replicas = BTreeMap::new();
         partitions.into_iter().flatten().for_each(|id| *replicas.entry(*id).or_default() += 1);
         let spread = RackSpread::of(brokers.iter().map(|broker| broker.rack));

@@ -19,6 +19,7 @@
 use super::core_placement::{hash_id, loads_of, spares_first_core};
 use super::image::{ClusterImage, PartitionImage, TopicImage};
 use super::records::{ConfigResource, MetadataRecord};
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::BrokerId;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,7 +45,7 @@ pub fn has_rules(own: &Settings) -> bool {
 /// Returns the brokers in [`SPREADING`].
 pub(super) fn spreading(own: &Settings) -> BTreeSet<BrokerId> {
     let ids = own.get(SPREADING).into_iter().flat_map(|list| list.split(','));
-    ids.filter_map(|id| id.parse().ok()).map(BrokerId).collect()
+    ids.filter_map(|id| id.parse().ok()).map(BrokerId).gather()
 }
 
 /// Returns the record that sets [`SPREADING`] to these brokers; `None` if it has them.
@@ -67,7 +68,7 @@ pub(super) fn after_change(image: &ClusterImage, topic: &TopicImage, after: &Set
     }
     let all = TopicCores::of_all(image, topic).into_iter();
     let due = all.filter(|(_, own)| (new > old || own.spreads) && !is_spread(&own.counts, new));
-    set_spreading(topic, &due.map(|(broker, _)| broker).collect())
+    set_spreading(topic, &due.map(|(broker, _)| broker).gather())
 }
 
 /// Returns the record that takes a broker off the list, if the move of one of its replicas completes the spreading.

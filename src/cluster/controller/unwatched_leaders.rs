@@ -20,6 +20,7 @@
 use super::broker_list::BrokerList;
 use super::image::{ClusterImage, PartitionImage};
 use super::voters::is_quorum_without;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use std::collections::BTreeMap;
 
@@ -44,7 +45,7 @@ impl UnwatchedLeaders {
         if std::mem::replace(&mut self.term, image.term) == image.term {
             return;
         }
-        self.silent = image.brokers.iter().map(|(id, broker)| (*id, broker.epoch)).collect();
+        self.silent = image.brokers.iter().map(|(id, broker)| (*id, broker.epoch)).gather();
         self.in_sync.clear();
         for topic in image.topics() {
             let is_at_risk = |it: &PartitionImage| !it.eligible.is_empty() && has_quorum_without_others(image, it);

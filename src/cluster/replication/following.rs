@@ -1,6 +1,7 @@
 //! The positions that a follower tells a leader on one connection: all of them at first, then only those that change.
 
 use super::session::number_after;
+use coreline_formats::cold::Gather;
 use coreline_formats::id_map::IdMap;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use std::collections::BTreeSet;
@@ -76,7 +77,7 @@ impl Following {
         self.number = 0;
         self.told.clear();
         self.dropped.clear();
-        self.changed = self.partitions.keys().collect();
+        self.changed = self.partitions.keys().gather();
     }
 
     /// Returns what the next request tells the leader.

@@ -7,6 +7,7 @@ use super::Thresholds;
 use super::recurring_delays::RecurringDelays;
 use super::slowest::Slowest;
 use super::write_times::WriteSample;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeSet, VecDeque};
@@ -111,7 +112,7 @@ impl SelfCheck {
             *silence = if sample.is_some() { Silence::default() } else { Silence { missed, ..*silence } };
         }
         self.note_writes(writes, now);
-        let silent = cores.iter().flatten().flat_map(|core| &core.silent_leaders).copied().collect();
+        let silent = cores.iter().flatten().flat_map(|core| &core.silent_leaders).copied().gather();
         let silent_before = std::mem::replace(&mut self.silent, silent);
         let slowest = self.slowest.get(now);
         Report {

@@ -15,6 +15,7 @@
 use super::leadership_probation::LeadershipProbation;
 use super::self_check::{LeaderCore, Report, Symptom};
 use super::{Standing, Thresholds, lower_median};
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -133,7 +134,7 @@ impl Verdicts {
         self.find_unresponsive(cluster, now);
         let unresponsive = self.unresponsive.keys().map(|node| (*node, Cause::Unresponsive));
         let reported = self.reports.keys().filter_map(|node| Some((*node, self.confirmed(*node, cluster, now)?)));
-        let demoted: BTreeMap<BrokerId, Cause> = reported.chain(unresponsive).collect();
+        let demoted: BTreeMap<BrokerId, Cause> = reported.chain(unresponsive).gather();
         demoted.keys().for_each(|node| self.probations.entry(*node).or_default().stalled(now));
         let before = std::mem::replace(&mut self.demoted, demoted);
         let is_new = |(node, cause): &(&BrokerId, &Cause)| before.get(node) != Some(cause);
@@ -173,7 +174,7 @@ impl Verdicts {
             suspects.extend(report.silent_leaders.iter().map(|(leader, _)| *leader));
         }
         let since = |node| (node, self.suspected.get(&node).copied().unwrap_or(now));
-        self.suspected = suspects.into_iter().map(since).collect();
+        self.suspected = suspects.into_iter().map(since).gather();
     }
 
     /// Returns true if a suspect has not responded for much longer than its peers are delayed again and again.

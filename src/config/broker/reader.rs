@@ -17,6 +17,7 @@ use crate::reload::Reloads;
 use crate::security_keys::security_default;
 use crate::typed_key::{FromText, Key};
 use crate::value::{ConfigError, items};
+use coreline_formats::cold::Gather;
 use coreline_security::SecurityProtocol;
 use coreline_security::keyring::Keyring;
 use coreline_security::settings::{ClientSecurity, Find, ListenerSecurity, SettingError, TokenCheck};
@@ -425,7 +426,7 @@ impl Reader<'_> {
         };
         let ranges: Vec<_> = items(&text).map(range).collect::<Option<_>>().ok_or_else(invalid)?;
         let cores: Vec<usize> = ranges.into_iter().flatten().collect();
-        let twice = std::collections::BTreeSet::from_iter(&cores).len() < cores.len();
+        let twice = cores.iter().copied().gather::<std::collections::BTreeSet<usize>>().len() < cores.len();
         if cores.is_empty() || twice { Err(invalid()) } else { Ok(CoreChoice::List(cores)) }
     }
 }

@@ -3,6 +3,7 @@
 use crate::key_definition::{Definition, KeyScope, Kind, Safer};
 use crate::value::{Value, items, parse_value};
 use crate::{BROKER_KEYS, TOPIC_KEYS, broker_key};
+use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -67,7 +68,7 @@ impl Setting {
         }
         let value = parse_value(name, key.kind, key.rule, text).map_err(|error| error.to_string())?;
         if let Some(separator) = key.set_separator {
-            let set: BTreeSet<&str> = text.split(separator).map(str::trim).filter(|item| !item.is_empty()).collect();
+            let set: BTreeSet<&str> = text.split(separator).map(str::trim).filter(|item| !item.is_empty()).gather();
             return Ok(Vec::from_iter(set).join(separator));
         }
         Ok(match value {

@@ -8,6 +8,7 @@ use super::coordinator::{Context, Coordinator, Group, Groups, Slot};
 use super::records::OffsetCommitValue;
 use super::timers::{Deadline, Timer, TimerKind};
 use super::{Effects, Now, Topics, copied_offsets};
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::topic_name::id_of_hidden;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -27,7 +28,7 @@ pub struct DeletedTopics {
 
 impl From<Vec<(Arc<str>, TopicId)>> for DeletedTopics {
     fn from(deleted: Vec<(Arc<str>, TopicId)>) -> Self {
-        let ids = Arc::new(deleted.iter().map(|(_, id)| *id).collect());
+        let ids = Arc::new(deleted.iter().map(|(_, id)| *id).gather());
         let mut by_name = BTreeMap::<_, Vec<_>>::new();
         deleted.into_iter().for_each(|(name, id)| by_name.entry(name).or_default().push(id));
         Self { by_name: Arc::new(by_name), ids }

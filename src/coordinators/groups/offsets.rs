@@ -7,6 +7,7 @@ use super::records::{OffsetCommitValue, offset_commit_key};
 use super::renamed_topics::check_name;
 use super::transactional_offsets::Pending;
 use super::{Client, Effects, Record, Topics};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use kafka_protocol::messages as codec;
@@ -59,7 +60,7 @@ impl GroupOffsets {
                 partitions.insert(partition, value);
             }
             None => {
-                self.topics.insert(Arc::from(topic), BTreeMap::from([(partition, value)]));
+                self.topics.insert(Arc::from(topic), std::iter::once((partition, value)).gather());
             }
         }
     }

@@ -8,6 +8,7 @@ use super::coordinator::Coordinator;
 use super::offsets::GroupOffsets;
 use super::records::{OffsetCommitValue, offset_commit_key};
 use super::{DeletedTopics, Effects, Record, Topics};
+use coreline_formats::cold::{Gather, Order};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::topic_name::id_of_hidden;
@@ -90,10 +91,10 @@ fn move_offsets(
         offsets.insert(&name, partition, value);
     }
     let (mut moves, pending) = (find_moves(offsets, topics, former), offsets.pending.partitions());
-    let sources: BTreeSet<_> = moves.iter().map(|each| (Arc::clone(&each.from), each.partition)).collect();
+    let sources: BTreeSet<(Arc<str>, i32)> = moves.iter().map(|each| (Arc::clone(&each.from), each.partition)).gather();
     // Offsets that replace others which move, too, come last and in one batch: a crash in between must lose none.
     let replaces = |each: &Move| sources.contains(&(Arc::clone(&each.to), each.partition));
-    moves.sort_by_key(replaces);
+    moves.order_by_key(replaces);
     let (mut left, mut is_joined) = (sources.clone(), false);
     for each in moves {
         if !is_joined {

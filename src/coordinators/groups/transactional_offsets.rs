@@ -13,6 +13,7 @@ use super::records::{Key, OffsetCommitValue, ReplayError, offset_commit_key};
 use super::renamed_topics::check_name;
 use super::{Record, Token};
 use crate::coordinator::InTransaction;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{ProducerEpoch, ProducerId, TopicId};
 use coreline_formats::log::transaction_verification::VerificationGuard;
@@ -55,7 +56,7 @@ impl Pending {
 
     /// All partitions with pending offsets.
     pub(super) fn partitions(&self) -> BTreeSet<(Arc<str>, i32)> {
-        self.producers.values().flat_map(|all| all.keys().cloned()).collect()
+        self.producers.values().flat_map(|all| all.keys().cloned()).gather()
     }
 
     /// The pending offsets of a partition that a commit would make visible.

@@ -15,6 +15,7 @@ use super::transaction::{EndCheck, State, Transaction};
 use super::{Effects, Event, Now, Producer, Record, Request, Response, Token, TopicPartition};
 use crate::coordinator::ListPart;
 use crate::unreadable::{Fault, Unreadable};
+use coreline_formats::cold::Order;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, ProducerId};
 use std::collections::BTreeMap;
@@ -399,7 +400,7 @@ impl Coordinator {
         let mut waiting = std::mem::take(&mut entry.waiting);
         // An older client sends EndTxn only after AddPartitions is answered. So one that has waited is a copy that is about the
         // completed transaction: after an AddPartitions, it would end the next one.
-        waiting.sort_by_key(|WaitingRequest { request, .. }| !matches!(request, Request::EndTxn { v2: false, .. }));
+        waiting.order_by_key(|WaitingRequest { request, .. }| !matches!(request, Request::EndTxn { v2: false, .. }));
         for WaitingRequest { token, request, until_ms } in waiting {
             self.deadlines.remove(&(until_ms, Due::RequestWait, Arc::clone(id)));
             self.request(now, token, request, effects);

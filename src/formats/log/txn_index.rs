@@ -7,6 +7,7 @@
 //! last stable offset is that of the partition after the marker was written. A reader whose range ends at or before it
 //! needs no later entries, because every transaction that ends later also begins at or after that offset.
 
+use crate::cold::Gather;
 use crate::ids::{Offset, ProducerId};
 use crate::log::checked_lines::{checked, with_checksum};
 use bytes::{Buf, BufMut};
@@ -137,7 +138,7 @@ pub fn encode_notes(notes: &BTreeMap<i64, Option<FileNote>>) -> String {
 /// Parses that text; `None` if it is corrupt. Earlier releases wrote no checksum, and 0.1.0 only the base offsets.
 pub fn decode_notes(text: &str) -> Option<BTreeMap<i64, Option<FileNote>>> {
     let line = |line: &&str| match line.split(' ').collect::<Vec<_>>()[..] {
-        [base] => Some((base.parse().ok()?, None)),
+        [base] => Some((base.parse::<i64>().ok()?, None)),
         [base, entries, crc] => {
             Some((base.parse().ok()?, Some(FileNote { entries: entries.parse().ok()?, crc: crc.parse().ok()? })))
         }
@@ -145,7 +146,7 @@ pub fn decode_notes(text: &str) -> Option<BTreeMap<i64, Option<FileNote>>> {
     };
     let lines = checked(text)?;
     let ["0" | "1", count, notes @ ..] = &lines[..] else { return None };
-    notes.iter().map(line).collect::<Option<_>>().filter(|_| count.parse() == Ok(notes.len()))
+    notes.iter().map(|note| line(note).ok_or(())).try_gather().ok().filter(|_| count.parse() == Ok(notes.len()))
 }
 
 /// Random access to the entries of an index.

@@ -5,6 +5,7 @@
 
 use super::schema::source_responses::RESPONSES;
 use super::{Api, ApiKey, schema};
+use crate::cold::Gather;
 use crate::{Error, failure};
 use kafka_protocol::messages::ApiVersionsResponse;
 use std::collections::BTreeMap;
@@ -64,7 +65,7 @@ impl SourceVersions {
             return Err(failure!("the source refused ApiVersions with error {}", response.error_code));
         }
         let used = response.api_keys.iter().filter(|api| usable_versions(api.api_key).is_some());
-        Ok(Self(used.map(|api| (api.api_key, api.min_version..=api.max_version)).collect()))
+        Ok(Self(used.map(|api| (api.api_key, api.min_version..=api.max_version)).gather()))
     }
 
     /// Returns true if the broker has a version of an API, even one that a mirror cannot use.

@@ -1,6 +1,7 @@
 //! The slowest requests of the last two windows of time, in bounded memory.
 
 use super::Timeline;
+use coreline_formats::cold::Order;
 
 /// A task that blocked its core for a long time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,7 +97,7 @@ impl SlowestRing {
 }
 
 pub(super) fn slowest_of(mut all: Vec<Slow>, count: usize) -> Vec<Slow> {
-    all.sort_by_key(|slow| std::cmp::Reverse(slow.weight()));
+    all.order_by_key(|slow| std::cmp::Reverse(slow.weight()));
     all.truncate(count);
     all
 }

@@ -1,6 +1,7 @@
 //! The heaviest clients and users of one or more cores.
 
 use super::REQUEST_WEIGHT_BYTES;
+use coreline_formats::cold::Order;
 use coreline_security::Principal;
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -73,7 +74,7 @@ fn summed<K: Ord>(rows: impl Iterator<Item = (K, Rates)>) -> Vec<(K, Rates)> {
 }
 
 fn heaviest<K>(mut rows: Vec<(K, Rates)>, most: usize) -> Vec<(K, Rates)> {
-    rows.sort_by(|(_, a), (_, b)| b.weight().total_cmp(&a.weight()));
+    rows.order_by(|(_, a), (_, b)| b.weight().total_cmp(&a.weight()));
     rows.truncate(most);
     rows
 }

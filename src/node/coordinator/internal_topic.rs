@@ -6,6 +6,7 @@ use coreline_cluster::controller::replica_placement::candidates;
 use coreline_cluster::controller::{Command, CommandError, NewTopic, Outcome, RackSettings};
 use coreline_cluster::settings::cluster_values;
 use coreline_config::{self as config, BrokerConfig, DynamicValues, Key};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_io::{Runtime, TaskGroup};
 use coreline_jobs::Kind;
@@ -51,7 +52,7 @@ impl InternalTopic {
         ];
         // Kafka sets them all. Leave out settings that this version does not support.
         let supported = |(key, value): &(&str, String)| {
-            config::validate_topic(&BTreeMap::from([((*key).to_owned(), value.clone())])).is_ok()
+            config::validate_topic(&std::iter::once(((*key).to_owned(), value.clone())).gather()).is_ok()
         };
         let min_in_sync =
             self.min_in_sync_key.map(|key| ("min.insync.replicas", config.effective(dynamic, key).to_string()));
@@ -61,7 +62,7 @@ impl InternalTopic {
             partitions: config.get(self.partitions_key) as i32,
             replication_factor: i16::try_from(replicas).unwrap_or(i16::MAX),
             assignments: Vec::new(),
-            configs: known.map(|(key, value)| (key.to_owned(), value)).collect::<BTreeMap<_, _>>(),
+            configs: known.map(|(key, value)| (key.to_owned(), value)).gather::<BTreeMap<String, String>>(),
         }
     }
 

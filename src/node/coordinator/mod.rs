@@ -61,6 +61,7 @@ use backlog::Input;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_cluster::settings::topic_config;
 use coreline_coordinators::coordinator::{Now, Token};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::PartitionId;
 use coreline_io::TaskGroup;
@@ -262,7 +263,7 @@ impl<K: Kind> Coordinators<K> {
         let owned: BTreeMap<PartitionId, (i32, bool)> = topic.map_or_else(BTreeMap::new, |topic| {
             let numbered = topic.partitions.iter().enumerate();
             let here = numbered.filter(|(_, p)| self.shard.owns(p) && p.leader == self.shard.node_id());
-            here.map(|(index, p)| (topic.partition_id(index), (p.leader_epoch.0, p.replicas.len() > 1))).collect()
+            here.map(|(index, p)| (topic.partition_id(index), (p.leader_epoch.0, p.replicas.len() > 1))).gather()
         });
         let known: Vec<Rc<Hosted<K>>> = self.hosted.borrow().values().cloned().collect();
         for hosted in known {

@@ -10,6 +10,7 @@ use super::kind::{EffectsOf, Kind};
 use super::reply_target::ReplyTarget;
 use bytes::BytesMut;
 use coreline_coordinators::coordinator::{Effects, InTransaction, Now, Record, Token};
+use coreline_formats::cold::Order as _;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::batch::{BatchBuilder, HEADER_LEN, TRANSACTIONAL};
@@ -528,7 +529,7 @@ impl<K: Kind> Active<K> {
             Output::Order(_) => None,
         });
         let mut targets: Vec<_> = answered.chain(self.waiting).collect();
-        targets.sort_by_key(|(token, _)| *token);
+        targets.order_by_key(|(token, _)| *token);
         targets
     }
 }

@@ -11,6 +11,7 @@ use coreline_cluster::controller::core_placement::spares_first_core;
 use coreline_cluster::controller::topic_cores::{TopicCores, has_rules};
 use coreline_cluster::controller::topic_peaks::TopicLoads;
 use coreline_config::PollChoice;
+use coreline_formats::cold::Order;
 use coreline_shards::ShardId;
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
@@ -91,7 +92,7 @@ async fn partition_loads(shard: &Rc<Shard>, cpu_nanos: &mut [u64]) -> Option<(Ve
         shard.runtime.yield_if_due().await;
     }
     // A partition that moved in this interval has load on two shards.
-    loads.sort_unstable_by_key(|(partition, _)| *partition);
+    loads.order_by_key(|(partition, _)| *partition);
     loads.dedup_by(|(later, more), (partition, load)| {
         let same = later == partition;
         if same {

@@ -10,6 +10,7 @@ use super::pauses::Pauses;
 use crate::Shard;
 use crate::disks::Stores;
 use crate::lease::IN_DOUBT;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_io::{Monotonic, Runtime, TaskGroup};
@@ -300,7 +301,7 @@ pub async fn scatter<Q, A>(
         let request = wrap(items);
         async move { (to, checked(send(shard, to, request).await, count).into_iter()) }
     });
-    let mut answers: BTreeMap<ShardId, _> = join_all(calls).await.into_iter().collect();
+    let mut answers: BTreeMap<ShardId, _> = join_all(calls).await.into_iter().gather();
     let next = |to| answers.get_mut(&to).and_then(Iterator::next).expect("an answer for each item");
     pauses.collect(order.into_iter().map(next)).await
 }

@@ -8,6 +8,7 @@
 
 use bytes::Bytes;
 use coreline_cluster::disks::FUTURE_DIRECTORY;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{PartitionId, PartitionIndex};
 use coreline_formats::log::partition_metadata::{decode_id, encode_id};
 use coreline_formats::log::segment::{FileKind, file_name};
@@ -175,7 +176,7 @@ impl Copier {
     pub(super) async fn finish(&mut self) -> IoResult<()> {
         let mut files = unless_missing(self.rt.list_dir(&self.source).await)?.unwrap_or_default();
         files.retain(|file| !file.is_dir && !LEFT_OUT.iter().any(|suffix| file.name.ends_with(suffix)));
-        let lengths: BTreeMap<String, u64> = files.into_iter().map(|file| (file.name, file.len)).collect();
+        let lengths: BTreeMap<String, u64> = files.into_iter().map(|file| (file.name, file.len)).gather();
         for gone in self.rt.list_dir(&self.target).await?.iter().filter(|file| !lengths.contains_key(&file.name)) {
             self.rt.remove_file(&self.target.join(&gone.name)).await?;
         }

@@ -6,6 +6,7 @@
 
 use super::shard_disks::{Parked, ShardDisks};
 use coreline_cluster::disks::placement_file::Placement;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::PartitionId;
 use coreline_io::{TaskGroup, within};
 use coreline_store::{PartitionSpec, Patience, StoreError};
@@ -86,7 +87,7 @@ impl ShardDisks {
             ready.insert(id, (disk, serial));
             self.rt.yield_if_due().await;
         }
-        for disk in ready.values().filter_map(|(disk, _)| *disk).collect::<BTreeSet<u16>>() {
+        for disk in ready.values().filter_map(|(disk, _)| *disk).gather::<BTreeSet<u16>>() {
             self.store_on(disk).await;
         }
         // It may have been deleted meanwhile, and even assigned again.

@@ -8,6 +8,7 @@ use super::move_progress::MoveProgress;
 use super::node_disks::{DirectoryName, Disks};
 use crate::fatal::ExitReason;
 use coreline_cluster::disks::recognition::Presence;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::id_map::{IdMap, walk};
 use coreline_formats::ids::PartitionId;
@@ -136,7 +137,7 @@ impl ShardDisks {
             rerouted: RefCell::default(),
             changed: Rc::default(),
         });
-        let mut used: BTreeSet<u16> = partitions.filter_map(|id| disks.disk_of(id)).collect();
+        let mut used: BTreeSet<u16> = partitions.filter_map(|id| disks.disk_of(id)).gather();
         used.extend(&this.homes);
         for (disk, dir) in disks.online() {
             let journal = dir.path.join(format!("journal/shard-{shard:04}"));

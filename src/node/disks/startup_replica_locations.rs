@@ -22,6 +22,7 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::disks::FUTURE_DIRECTORY;
 use coreline_cluster::disks::placement_file::Placement;
 use coreline_cluster::disks::recognition::Presence;
+use coreline_formats::cold::Gather;
 use coreline_formats::id_map::IdMap;
 use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex};
 use coreline_formats::log::partition_metadata;
@@ -332,7 +333,7 @@ impl Locator<'_> {
         for (disk, dir) in self.disks.online() {
             let listed =
                 self.on_disk(disk, async { unless_missing(self.rt.list_dir(&dir.path.join(REFUSED)).await) }).await;
-            let refused: BTreeSet<String> = listed.into_iter().flatten().flatten().map(|file| file.name).collect();
+            let refused: BTreeSet<String> = listed.into_iter().flatten().flatten().map(|file| file.name).gather();
             for (id, holder) in misplaced.iter_mut().filter(|(_, holder)| !refused.is_empty() && *holder != disk) {
                 let was_here = self.disks.disk_of(*id).is_none_or(|recorded| recorded == disk);
                 if was_here && refused.contains(&format!("{}-{}", partition_metadata::encode_id(id.topic), id.index)) {
@@ -365,7 +366,7 @@ impl Locator<'_> {
             return Ok(false);
         }
         // A replica has no directory while all its records are in the journal. The other directory is then an outdated one.
-        let recorded: BTreeSet<u16> = misplaced.iter().filter_map(|(id, _)| self.disks.disk_of(*id)).collect();
+        let recorded: BTreeSet<u16> = misplaced.iter().filter_map(|(id, _)| self.disks.disk_of(*id)).gather();
         for disk in recorded.into_iter().filter(|disk| self.disks.dir(*disk).is_online()) {
             self.drain(disk).await;
         }
@@ -381,7 +382,7 @@ impl Locator<'_> {
 
     /// Records the disks of all partitions, on a node that has no record yet.
     async fn record_first(&self, listing: &Listing) -> Result<bool, Refusal> {
-        let mut used: BTreeSet<u16> = listing.values().flatten().copied().collect();
+        let mut used: BTreeSet<u16> = listing.values().flatten().copied().gather();
         for (disk, dir) in self.disks.online() {
             used.extend(has_journals(self.rt, &dir.path).await.then_some(disk));
         }

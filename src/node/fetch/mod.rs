@@ -30,6 +30,7 @@ use crate::requests::current_leaders::tell_consumer;
 use bytes::Bytes;
 use coreline_cluster::controller::{ClusterImage, PartitionImage};
 use coreline_cluster::settings::is_restoring;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, Offset, PartitionId, TopicId};
 use coreline_formats::protocol::fetch::{self, Encoder, FetchedPartition, FetchedTopic};
@@ -542,7 +543,7 @@ impl FetchHandler {
         let mut now = runtime.now();
         timeline.mark(Stage::Parse, now.nanos);
         let mut deadline = now.plus(limits.max_wait);
-        let mut due: BTreeSet<ShardId> = items.iter().filter_map(|i| i.target.map(|(shard, _)| shard)).collect();
+        let mut due: BTreeSet<ShardId> = items.iter().filter_map(|i| i.target.map(|(shard, _)| shard)).gather();
         let first_index = image_index;
         let mut was_woken = false;
         loop {
@@ -753,7 +754,7 @@ fn drop_records_before_wait(
 /// Has all records read again that [`drop_records_before_wait`] has dropped. Returns their shards.
 fn reread_dropped_records(items: &mut [PartitionFetch]) -> BTreeSet<ShardId> {
     let shard = |item: &mut PartitionFetch| item.more_from.take().and(item.target).map(|(shard, _)| shard);
-    items.iter_mut().filter_map(shard).collect()
+    items.iter_mut().filter_map(shard).gather()
 }
 
 /// Drops records beyond the size limit. Each shard has applied the limit to its own partitions only, so the partitions

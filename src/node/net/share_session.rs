@@ -2,6 +2,7 @@
 //!
 //! A session belongs to the connection that has opened it, moves with it between cores, and ends with it.
 
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::PartitionId;
 use coreline_formats::protocol::share::Acquired;
@@ -56,7 +57,7 @@ impl ShareSession {
             let message = format!("The share session expects epoch {}, but the request has {epoch}.", self.epoch);
             return Err(CommandError::new(ErrorCode::InvalidShareSessionEpoch, message));
         }
-        let forgotten: BTreeSet<&PartitionId> = forgotten.iter().collect();
+        let forgotten: BTreeSet<&PartitionId> = forgotten.iter().gather();
         let added: BTreeSet<PartitionId> =
             added.filter(|id| !self.partitions.contains(id) && !forgotten.contains(id)).collect();
         let removed = forgotten.iter().filter(|id| self.partitions.contains(id)).count();

@@ -11,6 +11,7 @@ pub use as_node::check_error;
 pub use connection::Connection;
 use coreline_config::Endpoint;
 use coreline_formats::Error;
+use coreline_formats::cold::Order;
 use coreline_formats::protocol::source_versions::SourceVersions;
 use coreline_io::sync::{Notify, Permit, Semaphore};
 use coreline_io::{IoError, Monotonic, Runtime, TaskGroup};
@@ -438,7 +439,7 @@ impl Peers {
         }
         let found = self.names.find(&to.host).await;
         let mut all = found.map_err(|why| PeerError::NoConnection(format!("{to}: {why}")))?;
-        all.sort_by_key(SocketAddr::is_ipv6);
+        all.order_by_key(SocketAddr::is_ipv6);
         all.iter_mut().for_each(|address| address.set_port(to.port));
         Ok(all)
     }

@@ -13,6 +13,7 @@ use crate::Shard;
 use coreline_cluster::controller::commands::Election;
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, Outcome};
 use coreline_cluster::settings::in_sync_settings;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_jobs::{Job, Kind};
 use futures_util::future::select;
@@ -160,7 +161,7 @@ impl Repairs {
             Err(error) => vec![Err(error); partitions.len()],
         };
         let refused = partitions.into_iter().zip(results).filter_map(|(id, result)| Some((id, result.err()?.message)));
-        let refused: Refusals = refused.collect();
+        let refused: Refusals = refused.gather();
         refused.keys().for_each(|id| store.log(*id).give_up_damaged(false));
         refused
     }

@@ -11,6 +11,7 @@
 //! A connection finds the quotas of its client with the first request, and again after they have changed.
 
 use super::quota_ledger::{Ledger, Owner};
+use coreline_formats::cold::Gather;
 use coreline_formats::protocol::{Api, ApiKey, Request, ResponseFrame, throttle_time};
 use coreline_io::{Monotonic, Runtime};
 use coreline_security::acl_binding::Operation;
@@ -85,7 +86,7 @@ impl Known {
             let name = (found.by_user.then_some(user), found.by_client_id.then_some(id));
             (key, ledger.owner(key, found.limit, name))
         };
-        let owners: BTreeMap<QuotaKey, Owner> = quotas.of_client(user, id).into_iter().map(owner).collect();
+        let owners: BTreeMap<QuotaKey, Owner> = quotas.of_client(user, id).into_iter().map(owner).gather();
         let time =
             owners.get(&QuotaKey::RequestPercentage).map(|owner| TimeQuota::new(Account(Arc::clone(ledger), *owner)));
         Self {

@@ -3,6 +3,7 @@
 use super::ber::Value;
 use super::encryption::{decrypt, verify_mac};
 use super::{Entries, KeyEntry, StoredKey, Unreadable};
+use coreline_formats::cold::Order;
 use rustls::pki_types::CertificateDer;
 
 const DATA: &str = "1.2.840.113549.1.7.1";
@@ -121,7 +122,7 @@ impl Bags {
     fn into_entries(self) -> Entries {
         let Self { keys, mut certificates } = self;
         // The copies that were stored as the chain of a key take precedence over trusted certificate entries.
-        certificates.sort_by_key(|certificate| certificate.attributes.is_trusted);
+        certificates.order_by_key(|certificate| certificate.attributes.is_trusted);
         let is_only_key = keys.len() == 1;
         // OpenSSL marks no certificate as trusted. A file that has nothing else can only be meant as a trust store.
         let trusts_all = keys.is_empty() && !certificates.iter().any(|found| found.attributes.is_trusted);

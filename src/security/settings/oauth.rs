@@ -10,6 +10,7 @@ use crate::oauth::token_request::ClientCredentials;
 use crate::oauth::unsecured_login::{self, UnsecuredLogin};
 use crate::protocol::Mechanism;
 use crate::secret::Secret;
+use coreline_formats::cold::Gather;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
@@ -354,7 +355,7 @@ impl<'a> Settings<'a> {
             let is_valid = is_extension(name, &value);
             if is_valid { Ok((name.to_owned(), value)) } else { Err(SettingError::new(JAAS, expected())) }
         };
-        named.map(extension).collect()
+        named.map(extension).try_gather()
     }
 }
 

@@ -8,6 +8,7 @@ use crate::keyring::Keyring;
 use crate::protocol::Mechanism;
 use crate::secret::Secret;
 use crate::wrong_passwords::INTERVAL_KEY;
+use coreline_formats::cold::Gather;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,7 +58,7 @@ impl SaslSettings {
         let plain_users = if mechanisms.contains(&Mechanism::Plain) {
             let entry = jaas(find, Mechanism::Plain)?.map(|entry| entry.options).unwrap_or_default();
             let users = entry.into_iter();
-            users.filter_map(|(name, password)| Some((name.strip_prefix(USER_PREFIX)?.to_owned(), password))).collect()
+            users.filter_map(|(name, password)| Some((name.strip_prefix(USER_PREFIX)?.to_owned(), password))).gather()
         } else {
             BTreeMap::new()
         };

@@ -6,6 +6,7 @@ use crate::files::scan::scan_file;
 use crate::partition::Partition;
 use crate::types::{PartitionSpec, Role, StoreError};
 use crate::{LateDeletions, LogStore};
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_formats::log::index::OffsetEntry;
 use coreline_formats::log::journal::salvage::LogEnd;
@@ -68,7 +69,7 @@ impl LogStore {
         let files = self.common.rt.list_dir(dir).await?;
         let segments =
             files.iter().filter_map(|file| parse_file_name(&file.name)).filter(|(_, kind)| *kind == FileKind::Log);
-        for base in segments.map(|(base, _)| base).collect::<BTreeSet<_>>().into_iter().rev() {
+        for base in segments.map(|(base, _)| base).gather::<BTreeSet<_>>().into_iter().rev() {
             let index =
                 self.common.rt.read_file(&dir.join(file_name(base, FileKind::OffsetIndex))).await.unwrap_or_default();
             let options = OpenOptions { read_only: true, ..OpenOptions::default() };

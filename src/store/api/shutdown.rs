@@ -3,6 +3,7 @@
 use crate::LogStore;
 use crate::journal::{Journal, last_lap};
 use crate::types::{PartitionSpec, StoreError, StoreOptions};
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::PartitionId;
 use coreline_io::{IoError, IoErrorKind, IoResult, Runtime, TaskGroup};
 use futures_util::future::{Either, LocalBoxFuture, select};
@@ -66,8 +67,10 @@ impl LogStore {
                 Err(error) if error.kind == IoErrorKind::NotFound => return Ok(()),
                 Err(error) => return Err(StoreError::io("list the journals")(error)),
             };
-            let found: BTreeSet<u16> =
-                entries.iter().filter_map(|e| e.name.strip_prefix("shard-").and_then(|n| n.parse().ok())).collect();
+            let found: BTreeSet<u16> = entries
+                .iter()
+                .filter_map(|e| e.name.strip_prefix("shard-").and_then(|n| n.parse::<u16>().ok()))
+                .gather();
             if entries.iter().any(|entry| entry.name == DRAINED) {
                 // An earlier call was interrupted.
                 let removed = runtime.remove_dir_all(&root.join(DRAINED)).await;

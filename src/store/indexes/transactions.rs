@@ -9,6 +9,7 @@ use crate::indexes::Indexes;
 use crate::partition::{Log, Partition, TxnFile};
 use crate::types::{ReadError, StoreError};
 use bytes::Bytes;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::Offset;
 use coreline_formats::log::batch::RecordBatchHeader;
 use coreline_formats::log::producer_state::ProducerStates;
@@ -130,7 +131,7 @@ impl Indexes {
     pub(crate) async fn note_txn_indexes(&self, partition: &Partition) -> IoResult<()> {
         let notes = partition.with(|log| {
             let with_file = log.segments.iter().filter(|s| matches!(s.txn_file, TxnFile::Holds(_) | TxnFile::Stale(_)));
-            with_file.map(|s| (s.base, s.txn_file.note())).collect::<BTreeMap<_, _>>()
+            with_file.map(|s| (s.base, s.txn_file.note())).gather::<BTreeMap<i64, _>>()
         });
         let Some(notes) = notes else { return Ok(()) };
         self.write_txn_notes(partition, &notes).await

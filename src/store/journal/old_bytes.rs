@@ -20,6 +20,7 @@
 
 use crate::journal::Journal;
 use bytes::Bytes;
+use coreline_formats::cold::Gather;
 use coreline_formats::log::journal::Lap;
 use coreline_io::{BLOCK, OpenOptions, WriteSyncError};
 use std::cell::{Cell, RefCell};
@@ -72,7 +73,7 @@ impl Journal {
         assert_eq!(self.old.writing.get(), None, "one erasure runs at a time");
         self.old.through.set(self.last_lap());
         self.old.are_unneeded.set(false);
-        self.old.from.replace(self.files().into_iter().map(|file| (file, 0)).collect());
+        self.old.from.replace(self.files().into_iter().map(|file| (file, 0)).gather());
     }
 
     /// Returns `None` once no old byte is left.

@@ -7,6 +7,7 @@ use crate::reads::Reader;
 use crate::reads::read::{check_epoch, epoch_of, with_ends};
 use crate::types::{EpochEnd, Isolation, OffsetFound, OffsetQuery, ProducerInfo, ReadError, ReadRequest, Role};
 use bytes::Bytes;
+use coreline_formats::cold::Order;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::batch;
@@ -443,7 +444,7 @@ impl Reader {
                     current_txn_start_offset: p.current_txn_first_offset.unwrap_or(Offset(-1)),
                 })
                 .collect();
-            found.sort_by_key(|p| p.producer_id);
+            found.order_by_key(|p| p.producer_id);
             found
         })
     }

@@ -3,6 +3,7 @@
 
 use crate::journal::last_lap;
 use crate::types::StoreError;
+use coreline_formats::cold::Gather;
 use coreline_formats::log::journal::Lap;
 use coreline_io::{IoErrorKind, Runtime};
 use std::collections::BTreeSet;
@@ -72,7 +73,7 @@ impl CleanMark {
         }
         let mut lines = said.lines();
         let lap = Lap(lines.next()?.trim().parse().ok()?);
-        Some(Self { lap, unsettled: lines.map(str::to_owned).collect() })
+        Some(Self { lap, unsettled: lines.map(str::to_owned).gather() })
     }
 }
 

@@ -11,6 +11,7 @@
 //! If the segments turn out to lack them, the load [reads them again](super::left_out_batches).
 
 use bytes::Bytes;
+use coreline_formats::cold::Gather;
 use coreline_formats::id_map::IdMap;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::batch;
@@ -316,7 +317,7 @@ impl JournalContents {
     pub(crate) fn keep_only(&self, is_here: impl Fn(PartitionId) -> bool) -> BTreeSet<PartitionId> {
         let (mut recovered, mut flushed) = (self.recovered.borrow_mut(), self.flushed.borrow_mut());
         let all = recovered.keys().chain(flushed.keys());
-        let others: BTreeSet<PartitionId> = all.filter(|id| !is_here(*id)).collect();
+        let others: BTreeSet<PartitionId> = all.filter(|id| !is_here(*id)).gather();
         recovered.retain(|id, _| !others.contains(&id));
         flushed.retain(|id, _| !others.contains(&id));
         others

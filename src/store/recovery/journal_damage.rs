@@ -21,6 +21,7 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::format::{METADATA_DIRECTORY, SNAPSHOT};
 use coreline_cluster::controller::raft_log::{decode_snapshot, log_name};
 use coreline_cluster::controller::salvage::readable_image;
+use coreline_formats::cold::Gather;
 use coreline_formats::log::journal::salvage::{LapPart, Salvage};
 use coreline_formats::log::journal::{FrameHeader, Lap, decode_frame};
 use coreline_formats::log::salvage_command::salvage_command;
@@ -57,7 +58,7 @@ async fn shards_in(rt: &Runtime, dir: &Path) -> Result<BTreeSet<String>, StoreEr
         Err(error) => return Err(StoreError::io("list the journals")(error)),
     };
     let is_shard = |name: &String| name.strip_prefix("shard-").is_some_and(|n| n.parse::<u16>().is_ok());
-    Ok(entries.into_iter().map(|entry| entry.name).filter(is_shard).collect())
+    Ok(entries.into_iter().map(|entry| entry.name).filter(is_shard).gather())
 }
 
 /// What the note about the newest lap tells a replay.
@@ -91,7 +92,7 @@ pub(super) async fn check_ring(rt: &Runtime, dir: &Path, found: &[RingFile]) -> 
         written.map_err(StoreError::io("note again that the journal is not needed"))?;
         return Ok(Noted { live_from: begun.live_from.next(0), last_frames: None });
     }
-    let there: BTreeSet<u64> = found.iter().filter_map(|file| file.lap.map(Lap::number)).collect();
+    let there: BTreeSet<u64> = found.iter().filter_map(|file| file.lap.map(Lap::number)).gather();
     let (newest, noted) = (there.last().copied().unwrap_or(0), begun.lap.number());
     // An older version, which writes no note, has used the journal since.
     if newest > noted {

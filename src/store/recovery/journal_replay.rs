@@ -18,6 +18,7 @@ use crate::recovery::clean_shutdown::take_clean_mark;
 use crate::recovery::journal_contents::{JournalContents, Keep, Recovered, ReplayedEntries, ReplayedLap, Unsettled};
 use crate::recovery::journal_damage::Noted;
 use crate::types::{StoreError, StoreOptions};
+use coreline_formats::cold::Order;
 use coreline_formats::id_map::IdMap;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::journal::{Entry, Lap};
@@ -74,7 +75,7 @@ pub(crate) async fn replay(
         }
     }
     // Files without a valid first frame hold nothing. They sort first, so they are reused first.
-    found.sort_by_key(|f| (f.lap, f.file));
+    found.order_by_key(|f| (f.lap, f.file));
     let newest = found.last().and_then(|f| f.lap).unwrap_or_default();
     let mark = take_clean_mark(rt, &dir, newest).await?;
     let last = newest.max(mark.as_ref().map_or(newest, |mark| mark.lap));

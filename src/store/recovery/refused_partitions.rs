@@ -20,6 +20,7 @@ use crate::partition::Partition;
 use crate::recovery::journal_contents::{JournalContents, Keep, Recovered};
 use crate::types::StoreError;
 use bytes::Bytes;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_formats::log::journal::{Entry, FileBuilder, Lap};
 use coreline_formats::log::partition_metadata;
@@ -347,7 +348,7 @@ fn file_name(id: PartitionId) -> String {
 /// Lists the files of refused partitions, for all shards. `journal` is the journal directory of any shard.
 pub(crate) async fn list_refused(rt: &Runtime, journal: &Path) -> Result<BTreeSet<String>, StoreError> {
     match rt.list_dir(&journal.with_file_name(DIRECTORY)).await {
-        Ok(entries) => Ok(entries.into_iter().map(|e| e.name).collect()),
+        Ok(entries) => Ok(entries.into_iter().map(|e| e.name).gather()),
         Err(error) if error.kind == IoErrorKind::NotFound => Ok(BTreeSet::new()),
         Err(error) => Err(StoreError::io("list what refused partitions have")(error)),
     }

@@ -5,6 +5,7 @@ use super::{CommandError, Evaluated, Outcome};
 use crate::controller::image::ClusterImage;
 use crate::controller::records::MetadataRecord;
 use crate::controller::security::SecurityChange;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::roles::USERS_MAX;
 use coreline_security::delegation_token::DelegationToken;
@@ -117,7 +118,7 @@ pub(super) fn evaluate(image: &ClusterImage, command: &SecurityCommand) -> Evalu
     };
     match command {
         SecurityCommand::CreateAcls(acls) => {
-            let new: BTreeSet<&Acl> = acls.iter().filter(|acl| !security.acls.contains(acl)).collect();
+            let new: BTreeSet<&Acl> = acls.iter().filter(|acl| !security.acls.contains(acl)).gather();
             let changes = new.into_iter().map(|acl| SecurityChange::Acl { acl: acl.clone(), exists: true });
             all(changes.collect(), acls.len())
         }
@@ -208,7 +209,7 @@ pub fn delete_acls(image: &ClusterImage, filters: &[AclFilter]) -> (Vec<Metadata
         left = after;
         found.push(acls.into_iter().cloned().collect());
     }
-    let deleted: BTreeSet<&Acl> = found.iter().flatten().collect();
+    let deleted: BTreeSet<&Acl> = found.iter().flatten().gather();
     let change = |acl: &Acl| SecurityChange::Acl { acl: acl.clone(), exists: false };
     let records = deleted.into_iter().map(change).map(MetadataRecord::Security).collect();
     (records, Outcome::DeletedAcls(found))

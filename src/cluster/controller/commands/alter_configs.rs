@@ -11,6 +11,7 @@ use crate::controller::topic_cores::{self, MAX_CORES, SPREADING};
 use coreline_config::client_metrics::{SUBSCRIPTIONS, SUBSCRIPTIONS_MAX};
 use coreline_config::racks::{MIN_RACKS, MIN_RACKS_CAP};
 use coreline_config::{AlterOperation, alter, deletion, dynamic_stores, is_only_for_all_brokers, policy, tiering};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::internal_topics::InternalKind;
 use std::collections::BTreeMap;
@@ -85,7 +86,7 @@ pub(super) fn alter_resource(image: &ClusterImage, change: &ConfigChange) -> Res
     let is_kept = |key: &String| !change.replace || is_guard(key);
     let kept = own.iter().filter(|(key, _)| is_kept(key) && !values.iter().any(|(changed, _)| changed == *key));
     let set = values.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
-    let after = kept.chain(set).map(|(key, value)| (key.clone(), value.clone())).collect();
+    let after = kept.chain(set).map(|(key, value)| (key.clone(), value.clone())).gather();
     check_policies(&change.resource, own, &after)?;
     check_stores(&change.resource, &values)?;
     rack_checks::check_settings(&change.resource, own, &after)?;

@@ -9,6 +9,7 @@ use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::records::{ConfigResource, MetadataRecord};
 use crate::controller::replica_placement::candidates;
 use coreline_config::{BrokerConfig, Key, keys};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::topic_name::AUDIT_TOPIC;
@@ -79,7 +80,7 @@ fn create(
 ) -> Result<Vec<MetadataRecord>, CommandError> {
     check_name_is_free(image, AUDIT_TOPIC)?;
     let own = SETTINGS.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
-    let configs = own.chain(settings.of_topic()).collect();
+    let configs = own.chain(settings.of_topic()).gather();
     // As for the topics of coordinators: the controller adds replicas when there are more brokers.
     let brokers = i16::try_from(candidates(image).len().max(1)).unwrap_or(i16::MAX);
     let racks = i16::try_from(context.elections.racks.of_topic(image, &configs).min).unwrap_or(i16::MAX);

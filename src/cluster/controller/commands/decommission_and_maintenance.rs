@@ -9,6 +9,7 @@ use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::rack_spread::RackSpread;
 use crate::controller::records::MetadataRecord;
 use crate::controller::{BrokerList, Shortfall};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::{Error, failure};
@@ -120,7 +121,7 @@ pub(super) fn check_decommission(image: &ClusterImage, broker: BrokerId) -> Resu
             return None;
         }
         let factor = partition.target().count();
-        let used: BTreeSet<_> = partition.target().filter_map(|id| image.brokers.get(&id)?.rack.as_ref()).collect();
+        let used: BTreeSet<&str> = partition.target().filter_map(|id| image.brokers.get(&id)?.rack.as_deref()).gather();
         if factor > brokers {
             // The controller would add the replicas again.
             let first = factor_key(&topic.name).map_or_else(String::new, |key| {

@@ -7,6 +7,7 @@ use crate::controller::object_store;
 use crate::controller::records::MetadataRecord;
 use crate::controller::trash::{Naming, Trashed};
 use coreline_config::deletion::{is_protected, protected_message, trash_ms};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, TopicId};
 use coreline_formats::protocol::topic_name;
@@ -66,7 +67,7 @@ pub(super) fn delete_topics(
     let mut records = Vec::new();
     let mut outcomes = Vec::new();
     let (mut seen, mut gone) = (BTreeSet::new(), BTreeSet::new());
-    let twice: BTreeSet<&TopicRef> = topics.iter().filter(|t| !seen.insert(*t)).collect();
+    let twice: BTreeSet<&TopicRef> = topics.iter().filter(|t| !seen.insert(*t)).gather();
     for topic in topics {
         let found = find_topic(image, topic);
         let (mut name, mut id) = match topic {

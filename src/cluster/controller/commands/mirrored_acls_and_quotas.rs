@@ -5,6 +5,7 @@ use crate::controller::mirrors::applications::WholePromotions;
 use crate::controller::mirrors::{Copied, LinkState, MirrorChange, left_behind, moved_from};
 use crate::controller::records::MetadataRecord;
 use crate::controller::security::SecurityChange;
+use coreline_formats::cold::Gather;
 use coreline_security::Acl;
 use coreline_security::acl_binding::{Operation, Permission};
 use coreline_security::quota::{QuotaEntity, QuotaKey, QuotaLimit};
@@ -85,12 +86,12 @@ pub fn security_records(image: &ClusterImage, name: &str, source: &SourceSecurit
     let acls = source.acls.iter().flatten().map(|acl| (Copied::Acl(acl.clone()), None));
     let quotas = source.quotas.iter().flatten();
     let wanted: BTreeMap<Copied, Option<QuotaLimit>> =
-        acls.chain(quotas.map(|(entity, key, limit)| (Copied::Quota(entity.clone(), *key), Some(*limit)))).collect();
+        acls.chain(quotas.map(|(entity, key, limit)| (Copied::Quota(entity.clone(), *key), Some(*limit)))).gather();
     let cluster = image.mirrors.links.get(name).map(|link| link.source_cluster_id.as_str());
     let (moved, promotions) = cluster
         .map(|id| (image.mirrors.moved(id), WholePromotions::of(image, id, &source.new_topics)))
         .unwrap_or_default();
-    let mut followed = followed(image, name, source, &wanted.keys().cloned().collect());
+    let mut followed = followed(image, name, source, &wanted.keys().cloned().gather());
     followed.retain(|copied, _| !promotions.has(copied));
     let change = |copied: &Copied, exists: bool, limit: Option<QuotaLimit>| {
         MetadataRecord::Security(match copied.clone() {

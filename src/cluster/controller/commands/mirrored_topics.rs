@@ -14,6 +14,7 @@ use crate::controller::mirrors::{Link, MirrorChange, MirroredTopic, TopicState};
 use crate::controller::records::{ConfigResource, MetadataRecord};
 use crate::controller::replica_placement::candidates;
 use coreline_config::tiering;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{LeaderEpoch, PartitionIndex};
 use coreline_security::acl_binding::ResourceKind;
 use serde::{Deserialize, Serialize};
@@ -56,7 +57,7 @@ impl SourceTopic {
                 self.replicas.max(default_factor).min(brokers).max(1)
             },
             assignments: Vec::new(),
-            configs: self.configs.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect(),
+            configs: self.configs.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).gather(),
         };
         if link.tiers && !is_compacted(self) {
             topic.configs.insert(tiering::ENABLE.to_owned(), "true".to_owned());

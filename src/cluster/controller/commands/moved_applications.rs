@@ -6,6 +6,7 @@ use crate::controller::image::ClusterImage;
 use crate::controller::mirrors::MirrorChange;
 use crate::controller::mirrors::applications::Application;
 use crate::controller::records::MetadataRecord;
+use coreline_formats::cold::Gather;
 use std::collections::BTreeSet;
 
 /// The beginning of the message about a move that has ended. Nodes of other releases recognise it, so it must not change.
@@ -56,7 +57,7 @@ pub(super) fn forget(
         let is_named =
             |(id, users): &(&String, &BTreeSet<String>)| names.groups.contains(*id) || !users.is_disjoint(&names.users);
         let mut rest = known.clone();
-        found.merge(&rest.split_off(&known.taken_along.iter().filter(is_named).map(|(id, _)| id.clone()).collect()));
+        found.merge(&rest.split_off(&known.taken_along.iter().filter(is_named).map(|(id, _)| id.clone()).gather()));
         if has(&rest) {
             set(changes, source, number, None);
             found.merge(&rest);
@@ -90,7 +91,7 @@ fn report_forgotten(mut forgotten: Application, kept: &Application, changes: &mu
 pub(super) fn forget_reversed(image: &ClusterImage, source: &str, reversed: &BTreeSet<String>, changes: &mut Changes) {
     let (mut forgotten, mut kept) = (Application::default(), Application::default());
     for (number, known) in image.mirrors.applications_from(source) {
-        let topics: BTreeSet<String> = known.topics.difference(reversed).cloned().collect();
+        let topics: BTreeSet<String> = known.topics.difference(reversed).cloned().gather();
         // A consumer whose input has moved back may still have its own output here.
         let has_output_here = topics == known.topics && !topics.is_empty();
         if has_output_here || !known.all_topics().any(|topic| reversed.contains(topic)) {

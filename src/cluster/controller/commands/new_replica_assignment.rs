@@ -8,6 +8,7 @@ use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::leader_racks::LeaderRacks;
 use crate::controller::replica_placement::{candidates, place_preferring};
 use coreline_config::policy::Shape;
+use coreline_formats::cold::Order;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 
@@ -90,7 +91,7 @@ fn assigned(image: &ClusterImage, topic: &NewTopic) -> Result<Replicas, CommandE
         return refuse(ErrorCode::InvalidRequest, message);
     }
     let mut sorted = topic.assignments.clone();
-    sorted.sort();
+    sorted.order();
     if let Some(twice) = sorted.windows(2).find(|w| w[0].0 == w[1].0) {
         let message = format!("Found multiple manual partition assignments for partition {}", twice[0].0);
         return refuse(ErrorCode::InvalidReplicaAssignment, &message);

@@ -22,6 +22,7 @@ use crate::controller::image::{ClusterImage, PartitionImage, Registration, Topic
 use crate::controller::leader_racks::LeaderRacks;
 use crate::controller::records::MetadataRecord;
 use coreline_config::policy::Shape;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId, PartitionIndex, TopicId};
 use coreline_formats::protocol::topic_name;
@@ -240,7 +241,7 @@ pub(super) fn complete_all(image: &ClusterImage, records: &mut [MetadataRecord],
         MetadataRecord::BrokerFenced { id, fenced } => Some((*id, *fenced)),
         _ => None,
     };
-    let fenced: BTreeMap<BrokerId, bool> = records.iter().filter_map(fenced).collect();
+    let fenced: BTreeMap<BrokerId, bool> = records.iter().filter_map(fenced).gather();
     let serves = |id: BrokerId| {
         let is_active = fenced.get(&id).map_or_else(|| image.is_active(id), |fenced| !fenced);
         is_active && !(context.may_have_ended)(id)

@@ -12,6 +12,7 @@ use crate::controller::trash::{Naming, Trashed};
 use coreline_config::AlterOperation;
 use coreline_config::deletion::{MIN_FREE_PERCENT, trash_ms};
 use coreline_config::policy::Shape;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, TopicId};
 use coreline_formats::internal_topics::InternalKind;
@@ -194,7 +195,7 @@ pub(super) fn purge(image: &ClusterImage, topics: &[TrashEntry], reason: &PurgeR
             return Err(CommandError::new(ErrorCode::PolicyViolation, format!("{MIN_FREE_PERCENT} is 0.")));
         }
         let (mut records, mut texts) = (Vec::new(), Vec::new());
-        for entry in topics.iter().collect::<BTreeSet<_>>() {
+        for entry in topics.iter().gather::<BTreeSet<&TrashEntry>>() {
             let (topic, trashed) = entry.find(image)?;
             records.extend(permanently(topic));
             texts.push(format!("purged topic {} with id {} {why}", trashed.name, encode_id(topic.id)));

@@ -11,6 +11,7 @@
 
 use super::{Copied, LinkState, TopicState};
 use crate::controller::image::ClusterImage;
+use coreline_formats::cold::{Gather, Order};
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_security::acl_binding::{Operation, PatternKind, Permission, ResourceKind, WILDCARD};
 use coreline_security::quota::{EntityPart, QuotaEntity};
@@ -85,8 +86,7 @@ impl Application {
         let is_of = |groups: &BTreeSet<String>, (kind, prefix): &(ResourceKind, String)| {
             *kind != ResourceKind::Topic && groups.iter().any(|id| id.starts_with(prefix) || prefix.starts_with(id))
         };
-        part.prefixes =
-            self.prefixes.extract_if(.., |it| is_of(&part.groups, it) && !is_of(&self.groups, it)).collect();
+        part.prefixes = self.prefixes.extract_if(.., |it| is_of(&part.groups, it) && !is_of(&self.groups, it)).gather();
         part
     }
 
@@ -162,7 +162,7 @@ impl<'a> Moved<'a> {
             moved.users.extend(by.users.iter().map(String::as_str));
             moved.client_ids.extend(by.client_ids.iter().map(String::as_str));
         }
-        moved.uses.sort_by_key(|used| (used.kind, used.name));
+        moved.uses.order_by_key(|used| (used.kind, used.name));
         moved
     }
 
@@ -292,7 +292,7 @@ impl<'a> WholePromotions<'a> {
     pub fn of(image: &'a ClusterImage, cluster_id: &str, new_topics: &BTreeSet<String>) -> Self {
         let (mut found, mut mirrored, moved) = (
             Self::default(),
-            BTreeSet::from_iter(new_topics.iter().map(String::as_str)),
+            new_topics.iter().map(String::as_str).gather::<BTreeSet<&str>>(),
             image.mirrors.moved(cluster_id),
         );
         for (name, link) in image.mirrors.links.iter().filter(|(_, link)| link.source_cluster_id == cluster_id) {

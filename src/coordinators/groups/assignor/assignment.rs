@@ -1,5 +1,6 @@
 //! The set of partitions that is assigned to a member.
 
+use coreline_formats::cold::Order;
 use coreline_formats::ids::TopicId;
 
 /// A set of partitions, grouped by topic. Topics are ordered by id, partitions ascend, and every topic has at least one
@@ -16,7 +17,7 @@ impl Assignment {
     /// Creates a set from topics and partitions in any order, with or without duplicates.
     pub(crate) fn from_parts(parts: impl IntoIterator<Item = (TopicId, Vec<i32>)>) -> Self {
         let mut topics: Vec<(TopicId, Vec<i32>)> = parts.into_iter().collect();
-        topics.sort_by_key(|(topic, _)| *topic);
+        topics.order_by_key(|(topic, _)| *topic);
         topics.dedup_by(|(later, more), (earlier, partitions)| {
             let same = later == earlier;
             if same {

@@ -2,6 +2,7 @@
 
 use super::Member;
 use crate::groups::Topic;
+use coreline_formats::cold::Order;
 use coreline_formats::ids::TopicId;
 use std::collections::BTreeMap;
 
@@ -34,7 +35,7 @@ pub(super) fn classes<'a>(members: &[Member<'_>], topics: &'a BTreeMap<TopicId, 
         Class { topics, subscribers }
     };
     let mut classes: Vec<Class<'a>> = by_subscriptions.into_iter().map(class).collect();
-    classes.sort_by_key(|class| (class.subscribers.len(), class.topics[0].id));
+    classes.order_by_key(|class| (class.subscribers.len(), class.topics[0].id));
     classes
 }
 

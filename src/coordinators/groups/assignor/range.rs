@@ -5,13 +5,14 @@
 use super::classes::{Class, classes};
 use super::{Assignment, Member};
 use crate::groups::Topic;
+use coreline_formats::cold::Order;
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::consumer_protocol::range_of;
 use std::collections::BTreeMap;
 
 pub(super) fn assign(members: &[Member<'_>], topics: &BTreeMap<TopicId, Topic>) -> Vec<Assignment> {
     let mut order: Vec<usize> = (0..members.len()).collect();
-    order.sort_by_key(|i| {
+    order.order_by_key(|i| {
         let member = &members[*i];
         (member.instance.is_none(), member.instance.unwrap_or(member.id), member.id)
     });
@@ -21,7 +22,7 @@ pub(super) fn assign(members: &[Member<'_>], topics: &BTreeMap<TopicId, Topic>) 
     }
     let mut ranges = vec![Vec::new(); members.len()];
     for Class { topics, mut subscribers } in classes(members, topics) {
-        subscribers.sort_unstable_by_key(|member| ranks[*member]);
+        subscribers.order_by_key(|member| ranks[*member]);
         let count = i32::try_from(subscribers.len()).expect("group.consumer.max.size has 31 bits");
         for topic in topics {
             // Subscribers beyond the number of partitions get nothing, and cost nothing.

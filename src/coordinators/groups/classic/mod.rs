@@ -21,6 +21,7 @@ pub(crate) use rebalance::join_error;
 use super::coordinator::Context;
 use super::records::{GroupMetadataValue, Key, MemberMetadata};
 use super::timers::Deadline;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -302,7 +303,7 @@ impl ClassicGroup {
 
     fn count_supporters(&mut self, member: &Member, add: bool) {
         // A member may name a protocol twice.
-        for protocol in BTreeSet::from_iter(member.protocols.iter().map(|(name, _)| name)) {
+        for protocol in member.protocols.iter().map(|(name, _)| name).gather::<BTreeSet<&Arc<str>>>() {
             if add {
                 *self.supporters.entry(protocol.clone()).or_default() += 1;
             } else if let Some(count) = self.supporters.get_mut(protocol) {

@@ -4,6 +4,7 @@ use super::{ClassicGroup, InitialDelay, State};
 use crate::groups::Response;
 use crate::groups::coordinator::Context;
 use crate::groups::timers::{Timer, TimerKind};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::codec::text;
 use kafka_protocol::messages as codec;
@@ -226,7 +227,7 @@ impl ClassicGroup {
     }
 
     fn answer_joins(&mut self, cx: &mut Context<'_>) {
-        self.pending_sync = self.members.keys().cloned().collect();
+        self.pending_sync = self.members.keys().cloned().gather();
         for id in self.pending_sync.clone() {
             self.answer_join(cx, &id);
             self.restart_session(cx, &id);

@@ -5,6 +5,7 @@ use super::{ClassicGroup, State};
 use crate::groups::coordinator::Context;
 use crate::groups::{Response, Token};
 use bytes::Bytes;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use kafka_protocol::messages::SyncGroupRequest;
 use std::collections::BTreeMap;
@@ -64,7 +65,7 @@ impl ClassicGroup {
     /// Stores the leader's assignment, writes it to the log, and responds to all waiting members.
     fn assign(&mut self, cx: &mut Context<'_>, request: &SyncGroupRequest) {
         let assignments: BTreeMap<&str, &Bytes> =
-            request.assignments.iter().map(|one| (one.member_id.as_str(), &one.assignment)).collect();
+            request.assignments.iter().map(|one| (one.member_id.as_str(), &one.assignment)).gather();
         let before: Vec<Bytes> = self.members.values().map(|member| member.assignment.clone()).collect();
         for (id, member) in &mut self.members {
             member.assignment = assignments.get(&**id).map(|bytes| Bytes::copy_from_slice(bytes)).unwrap_or_default();

@@ -5,6 +5,7 @@ use super::super::config::GroupsConfig;
 use super::super::coordinator::Topics;
 use super::member::Member;
 use super::state::ConsumerGroup;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::codec::text;
 use kafka_protocol::messages as codec;
@@ -33,8 +34,8 @@ impl ConsumerGroup {
     pub fn describe(&self, config: &GroupsConfig, topics: &dyn Topics) -> response::DescribedGroup {
         // Each topic is read once: that takes as long as it has partitions, and many members may have one of them.
         let assignments = self.members.values().flat_map(|member| [&member.current.assigned, &member.target]);
-        let ids: BTreeSet<TopicId> = assignments.flat_map(|assignment| assignment.topics().map(|(id, _)| id)).collect();
-        let names: Names = ids.into_iter().filter_map(|id| Some((id, text(&topics.by_id(id)?.name)))).collect();
+        let ids: BTreeSet<TopicId> = assignments.flat_map(|assignment| assignment.topics().map(|(id, _)| id)).gather();
+        let names: Names = ids.into_iter().filter_map(|id| Some((id, text(&topics.by_id(id)?.name)))).gather();
         let members = self.members.iter().map(|(id, member)| describe_member(id, member, &names));
         response::DescribedGroup::default()
             .with_group_id(codec::GroupId(text(&self.id)))

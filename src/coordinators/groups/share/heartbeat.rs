@@ -7,6 +7,7 @@ use super::super::{Topic, Topics};
 use super::assignor::{self, Subscriber};
 use super::records::{ShareGroupMemberMetadataValue, ShareKey};
 use super::state::{Member, ShareGroup};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
@@ -104,7 +105,7 @@ impl ShareGroup {
             info.rack_id = Some(Arc::from(rack.as_str()));
         }
         if let Some(names) = &request.subscribed_topic_names {
-            let names: BTreeSet<&str> = names.iter().map(|name| name.as_str()).collect();
+            let names: BTreeSet<&str> = names.iter().map(|name| name.as_str()).gather();
             info.subscribed_topic_names = names.into_iter().map(Arc::from).collect();
         }
         if before == Some(&info) {
@@ -127,8 +128,8 @@ impl ShareGroup {
     fn subscribed_topics(&self, topics: &dyn Topics) -> BTreeMap<Arc<str>, Topic> {
         let mut lists: Vec<_> = self.members.values().map(|member| &member.info.subscribed_topic_names).collect();
         lists.dedup();
-        let names: BTreeSet<&Arc<str>> = lists.into_iter().flatten().collect();
-        names.into_iter().filter_map(|name| Some((name.clone(), topics.by_name(name)?))).collect()
+        let names: BTreeSet<&Arc<str>> = lists.into_iter().flatten().gather();
+        names.into_iter().filter_map(|name| Some((name.clone(), topics.by_name(name)?))).gather()
     }
 
     /// Begins a new epoch if `bump` is set, or if the metadata of a subscribed topic has changed.
@@ -148,7 +149,7 @@ impl ShareGroup {
         let mut topics = self.subscribed_topics(cx.topics);
         if !self.put_topics(cx, topics.values(), &[]) {
             // State in a topic that the group does not list could never be deleted.
-            let listed: BTreeSet<_> = self.status(cx.topics).topics.into_iter().map(|topic| topic.id).collect();
+            let listed: BTreeSet<_> = self.status(cx.topics).topics.into_iter().map(|topic| topic.id).gather();
             topics.retain(|_, topic| listed.contains(&topic.id));
         }
         let subscribers = self.members.values().map(|member| {
@@ -157,7 +158,7 @@ impl ShareGroup {
             ids.sort_unstable();
             Subscriber { topics: ids, target: &member.target }
         });
-        let partitions = topics.values().map(|topic| (topic.id, topic.partitions)).collect();
+        let partitions = topics.values().map(|topic| (topic.id, topic.partitions)).gather();
         let targets = assignor::assign(&subscribers.collect::<Vec<_>>(), &partitions);
         let changed = self.members.iter().zip(targets).filter(|((_, member), target)| member.target != *target);
         for (id, target) in changed.map(|((id, _), target)| (id.clone(), target)).collect::<Vec<_>>() {

@@ -18,6 +18,7 @@ use super::{ShareGroupStatus, SharePositions, TopicPartitionsInfo};
 use crate::groups::long_steps::are_many;
 use crate::share_state::progress::GroupProgress;
 use bytes::Bytes;
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -100,7 +101,7 @@ impl ShareGroup {
     }
 
     pub(in crate::groups) fn positions(&self) -> SharePositions {
-        let (topics, snapshots) = (self.topics.values().cloned().collect(), self.progress.snapshots().collect());
+        let (topics, snapshots) = (self.topics.values().cloned().collect(), self.progress.snapshots().gather());
         SharePositions { group: Arc::clone(&self.id), topics, snapshots }
     }
 
@@ -130,7 +131,7 @@ impl ShareGroup {
             }
             (ShareKey::StatePartitionMetadata, Some(value)) => {
                 let topics = ShareGroupStatePartitionMetadataValue::decode(value)?.initialized_topics;
-                self.topics = topics.into_iter().map(|topic| (topic.id, topic)).collect();
+                self.topics = topics.into_iter().map(|topic| (topic.id, topic)).gather();
             }
             (ShareKey::Progress(partition), _) => {
                 let failed = |source| ReplayError::Decode { record: key.parts().1, source };

@@ -10,6 +10,7 @@ use super::records::MemberMetadataValue;
 use super::state::{GroupTopology, Member, StreamsGroup};
 use super::tasks::{Roles, Tasks};
 use super::topology::Configured;
+use coreline_formats::cold::Gather;
 use coreline_formats::protocol::streams_group::{
     DescribedGroup, DescribedMember, DescribedSubtopology, DescribedTopology, Endpoint, EndpointToPartitions,
     TaskOffset, TopicInfo, TopicPartition,
@@ -158,8 +159,8 @@ impl Endpoints {
         let mut all: BTreeMap<&Arc<str>, Vec<i32>> = BTreeMap::new();
         for (id, tasks) in sets.flat_map(Tasks::parts) {
             // Each only once: a client may repeat a name any number of times.
-            let topics: BTreeSet<_> =
-                self.topology.subtopology(id).into_iter().flat_map(|each| each.inputs()).collect();
+            let topics: BTreeSet<&Arc<str>> =
+                self.topology.subtopology(id).into_iter().flat_map(|each| each.inputs()).gather();
             for topic in topics {
                 // An input may have fewer partitions than its subtopology has tasks.
                 let count = self.configured.partitions.get(topic).copied().unwrap_or(0);

@@ -9,6 +9,7 @@ use super::requests::{LEFT_STATIC, invalid};
 use super::state::{GroupTopology, Member, StreamsGroup};
 use super::tasks::{Roles, Tasks};
 use super::topology::Configured;
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::protocol::streams_group::{HeartbeatRequest, HeartbeatResponse, Status, StatusCode, TaskOffset};
 use std::collections::BTreeMap;
@@ -202,7 +203,10 @@ impl StreamsGroup {
                 let subtopology_id = topology.subtopology(&task.subtopology_id)?.subtopology_id.clone();
                 Some(((subtopology_id.clone(), task.partition), TaskOffset { subtopology_id, ..*task }))
             });
-            each.take(super::topology::TASKS_MAX).collect::<BTreeMap<_, _>>().into_values().collect()
+            each.take(super::topology::TASKS_MAX)
+                .gather::<BTreeMap<(Arc<str>, i32), TaskOffset>>()
+                .into_values()
+                .collect()
         };
         let member = self.member_or_new(&request.member_id);
         if let Some(offsets) = &request.task_offsets {

@@ -14,6 +14,7 @@
 
 use super::super::coordinator::Context;
 use super::state::{Member, StreamsGroup};
+use coreline_formats::cold::Gather;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -59,7 +60,7 @@ impl StreamsGroup {
     /// Lets the members wait that may have done so under the previous coordinator.
     pub(super) fn resume_waiting(&mut self) {
         let owners = self.members.values().filter(|member| !member.target.is_empty());
-        let processes: BTreeSet<Arc<str>> = owners.map(|member| member.info.process_id.clone()).collect();
+        let processes: BTreeSet<Arc<str>> = owners.map(|member| member.info.process_id.clone()).gather();
         for member in self.members.values_mut() {
             let waits = member.target.is_empty() && processes.contains(&member.info.process_id);
             member.waits_since = waits.then_some(self.heartbeats);

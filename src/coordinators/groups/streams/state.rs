@@ -12,6 +12,7 @@ use super::tasks::{Roles, Tasks};
 use super::topology::Configured;
 use crate::groups::Topics;
 use bytes::Bytes;
+use coreline_formats::cold::{Gather, Order};
 use coreline_formats::protocol::streams_group::{Assignment, Subtopology, TaskOffset, Topology};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,10 +61,10 @@ pub(super) struct GroupTopology {
 
 impl GroupTopology {
     pub(super) fn new(mut value: Topology) -> Self {
-        value.subtopologies.sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
+        value.subtopologies.order_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
         let all = value.subtopologies.iter();
         let readers = all.flat_map(|each| each.inputs().map(|name| (name.clone(), each.subtopology_id.clone())));
-        Self { readers: readers.collect(), value }
+        Self { readers: readers.gather(), value }
     }
 
     pub(super) fn subtopology(&self, id: &str) -> Option<&Subtopology> {

@@ -1,5 +1,6 @@
 //! Sets of tasks.
 
+use coreline_formats::cold::Order;
 use coreline_formats::protocol::streams_group::{Assignment, TaskIds};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ impl<T: Copy> Tasks<T> {
             all.entry(subtopology).or_default().append(&mut tasks);
         }
         for tasks in all.values_mut() {
-            tasks.sort_by_key(|(partition, _)| *partition);
+            tasks.order_by_key(|(partition, _)| *partition);
             tasks.dedup_by_key(|(partition, _)| *partition);
         }
         Self(all.into_iter().collect())

@@ -11,6 +11,7 @@
 
 use super::super::Topics;
 use super::super::consumer::group_hash;
+use coreline_formats::cold::{Gather, Order};
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::protocol::streams_group::{
     CopartitionGroup, Status, StatusCode, Subtopology, TopicInfo, Topology,
@@ -80,13 +81,13 @@ pub(super) fn configure(
     topics: &dyn Topics,
     batch_bytes_max: usize,
 ) -> Result<Configured, CommandError> {
-    let names: BTreeSet<&Arc<str>> = topology.topics().collect();
+    let names: BTreeSet<&Arc<str>> = topology.topics().gather();
     let found: Vec<_> = names.into_iter().filter_map(|name| Some((name, topics.shape_of(name)?))).collect();
     let hash = group_hash(found.iter().flat_map(|(_, (id, partitions))| {
         let (high, low) = id.0.as_u64_pair();
         [high as i64, low as i64, i64::from(*partitions)]
     }));
-    let existing = found.into_iter().map(|(name, (_, partitions))| (name.clone(), partitions)).collect();
+    let existing = found.into_iter().map(|(name, (_, partitions))| (name.clone(), partitions)).gather();
     match plan(topology, &existing, batch_bytes_max) {
         Ok(configured) => Ok(Configured { hash, ..configured }),
         Err(Failure::Waits(status)) => Ok(Configured { hash, obstacle: Some(status), ..Configured::default() }),
@@ -96,13 +97,13 @@ pub(super) fn configure(
 
 fn plan(topology: &Topology, existing: &Partitions, batch_bytes_max: usize) -> Result<Configured, Failure> {
     let all = &topology.subtopologies;
-    let sources: BTreeSet<&Arc<str>> = all.iter().flat_map(|each| &each.source_topics).collect();
+    let sources: BTreeSet<&Arc<str>> = all.iter().flat_map(|each| &each.source_topics).gather();
     let absent: Vec<_> = sources.iter().copied().filter(|name| !existing.contains_key(*name)).collect();
     if !absent.is_empty() {
         let detail = format!("Source topics {} are missing.", summary(&absent));
         return Err(Failure::Waits(StatusCode::MissingSourceTopics.with(detail)));
     }
-    let mut partitions: Partitions = sources.iter().map(|name| ((*name).clone(), existing[*name])).collect();
+    let mut partitions: Partitions = sources.iter().map(|name| ((*name).clone(), existing[*name])).gather();
     size_repartition_topics(all, &mut partitions)?;
     for each in all {
         each.copartition_groups.iter().try_for_each(|group| copartition(each, group, &mut partitions))?;
@@ -156,7 +157,7 @@ fn size_repartition_topics(all: &[Subtopology], partitions: &mut Partitions) -> 
     partitions.extend(repartitioned().filter(|t| t.partitions > 0).map(|t| (t.name.clone(), t.partitions)));
     let mut open: Vec<&Subtopology> = all.iter().collect();
     // Ids are decimal numbers.
-    open.sort_by_key(|each| each.subtopology_id.len());
+    open.order_by_key(|each| each.subtopology_id.len());
     for _ in 0..ROUNDS_MAX {
         let before = open.len();
         open.retain(|each| {
@@ -199,7 +200,7 @@ fn copartition(each: &Subtopology, group: &CopartitionGroup, partitions: &mut Pa
     let internal = pick(&each.repartition_source_topics, &group.repartition_source_topics)?;
     let fixed = || internal.iter().filter(|topic| topic.partitions > 0);
     let deciding = if sources.is_empty() { fixed().map(|topic| &topic.name).collect() } else { sources };
-    let counts: BTreeMap<&Arc<str>, i32> = deciding.into_iter().map(|name| (name, partitions[name])).collect();
+    let counts: BTreeMap<&Arc<str>, i32> = deciding.into_iter().map(|name| (name, partitions[name])).gather();
     let highest = internal.iter().map(|topic| partitions[&topic.name]).max();
     let Some(count) = counts.values().next().copied().or(highest) else { return Ok(()) };
     if counts.values().any(|other| *other != count) {

@@ -1,6 +1,7 @@
 //! Compaction of transactions: data of aborted transactions is removed, and a marker once no data of its transaction is
 //! left.
 
+use crate::cold::Gather;
 use crate::ids::{Offset, ProducerId};
 use crate::log::batch::{self, RecordBatchHeader};
 use crate::log::txn_index::AbortedTxn;
@@ -26,7 +27,7 @@ const COMMIT: i16 = 1;
 impl Transactions {
     /// Begins with the aborted transactions that overlap the range to clean.
     pub fn new(aborted: impl IntoIterator<Item = AbortedTxn>) -> Self {
-        Self { aborted: aborted.into_iter().map(|t| (t.first_offset, t)).collect(), ..Self::default() }
+        Self { aborted: aborted.into_iter().map(|t| (t.first_offset, t)).gather(), ..Self::default() }
     }
 
     /// Returns the entries for the transaction index of the cleaned segment: aborted transactions whose data was seen,

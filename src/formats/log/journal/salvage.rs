@@ -10,6 +10,7 @@
 //! compaction, so that later records stay readable.
 
 use super::{BLOCK, Entry, FrameBuilder, FrameHeader, Lap, decode_frame, unknown_kind};
+use crate::cold::Order;
 use crate::ids::PartitionIndex;
 use crate::ids::{LeaderEpoch, Offset, PartitionId};
 use crate::log::batch::{self, HEADER_LEN, RecordBatchHeader};
@@ -171,7 +172,7 @@ impl Salvage {
     /// # Errors
     /// A lap that a start would replay has an entry of a newer version.
     pub fn of(mut laps: Vec<LapPart>, segments_end: impl Fn(PartitionId) -> Option<i64>) -> Result<Self, NewerEntry> {
-        laps.sort_by_key(|part| part.lap);
+        laps.order_by_key(|part| part.lap);
         let live_from = laps.iter().rev().find_map(LapPart::start).map_or(Lap::default(), |(lap, _)| lap);
         laps.retain(|part| part.lap >= live_from);
         if let Some(kind) = laps.iter().find_map(|part| part.newer) {

@@ -3,6 +3,7 @@
 use coreline_cluster::controller::ClusterImage;
 use coreline_config::{BrokerConfig, Key, SessionSettings, StreamsSettings, keys, resolve_group};
 use coreline_coordinators::groups::config::{GroupConfigs, GroupsConfig, MigrationPolicy};
+use coreline_formats::cold::Gather;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -51,7 +52,7 @@ fn assignor(setting: &str) -> &str {
 /// Returns the settings of single groups, within the broker's limits.
 pub(super) fn group_configs(config: &BrokerConfig, image: &ClusterImage) -> Arc<GroupConfigs> {
     let one = |(id, own): (&Arc<str>, &_)| (Arc::clone(id), resolve_group(config, own));
-    Arc::new(image.group_configs.iter().map(one).collect())
+    Arc::new(image.group_configs.iter().map(one).gather())
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use coreline_cluster::controller::image::TopicChange;
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_coordinators::groups::{Topic, Topics};
+use coreline_formats::cold::Gather;
 use coreline_formats::ids::{BrokerId, TopicId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ pub(super) struct TopicsView {
 }
 
 fn racks_of(image: &ClusterImage) -> BTreeMap<BrokerId, Arc<str>> {
-    image.brokers.iter().filter_map(|(id, broker)| Some((*id, Arc::from(broker.rack.as_deref()?)))).collect()
+    image.brokers.iter().filter_map(|(id, broker)| Some((*id, Arc::from(broker.rack.as_deref()?)))).gather()
 }
 
 impl TopicsView {

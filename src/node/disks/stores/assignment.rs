@@ -3,6 +3,7 @@
 use super::{Layout, Stores};
 use crate::fatal::ExitReason;
 use coreline_config::{BrokerConfig, DynamicValues};
+use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};
 use coreline_formats::log::log_config::LogConfig;
@@ -104,7 +105,7 @@ impl Stores {
     pub(crate) fn topics_deleted(&self, topics: &[TopicId]) {
         self.all().for_each(|(store, _)| store.topics_deleted(topics.iter().copied()));
         if let Some(shard) = self.several().filter(|shard| !topics.is_empty() && shard.disks.has_moves()) {
-            let topics: std::collections::BTreeSet<_> = topics.iter().collect();
+            let topics: std::collections::BTreeSet<TopicId> = topics.iter().copied().gather();
             shard.disks.keep_moves(|id| !topics.contains(&id.topic));
         }
     }

@@ -18,6 +18,7 @@ use crate::files::PartitionPath;
 use crate::files::directories::Directories;
 use crate::partition::Partition;
 use crate::types::StoreError;
+use coreline_formats::cold::Order;
 use coreline_formats::ids::{PartitionId, TopicId};
 use coreline_formats::log::compaction::Swap;
 use coreline_formats::log::known_gaps::GAPS_FILE;
@@ -176,7 +177,7 @@ impl Directories {
         let mut names: Vec<String> = self.common.rt.list_dir(dir).await?.into_iter().map(|e| e.name).collect();
         names.retain(|name| is_partition_file(name));
         // Move the file with the topic ID last: until then, it shows that the remaining files belong to this topic.
-        names.sort_by_key(|name| name == METADATA_FILE);
+        names.order_by_key(|name| name == METADATA_FILE);
         for name in names {
             self.common.rt.rename(&dir.join(&name), &target.join(&name)).await?;
         }
