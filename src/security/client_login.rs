@@ -7,10 +7,11 @@ use super::protocol::{Mechanism, ScramHash};
 use super::scram::{ITERATIONS, ScramCredential, prove, salted_password};
 use super::scram_message::{CODED_HEADER, HEADER, TOKEN_AUTH, escape, extensions, take, take_nonce};
 use super::secret::Secret;
-use super::server_login::{LoginError, Nonce};
+use super::server_login::Nonce;
 use super::settings::ClientLogin;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use coreline_formats::Error;
 use std::num::NonZeroU32;
 
 /// One login.
@@ -64,12 +65,12 @@ impl<'a> Greeting<'a> {
     }
 }
 
-fn fail<T>(why: impl Into<String>) -> Result<T, LoginError> {
-    Err(LoginError(why.into()))
+fn fail<T>(why: impl Into<String>) -> Result<T, Error> {
+    Err(Error::from(why.into()))
 }
 
 /// Returns the message with an access token.
-fn token_message(login: &ClientLogin) -> Result<Vec<u8>, LoginError> {
+fn token_message(login: &ClientLogin) -> Result<Vec<u8>, Error> {
     let token = std::str::from_utf8(login.password.expose()).ok().filter(|token| message::is_token(token));
     let Some(token) = token else { return fail("the access token is empty or contains invalid characters") };
     let extensions = login.tokens.as_ref().map(|tokens| tokens.extensions.clone()).unwrap_or_default();
@@ -81,7 +82,7 @@ impl ClientExchange {
     ///
     /// # Errors
     /// No server could accept the user's name, the password or the access token.
-    pub fn begin(login: &ClientLogin, nonce: Nonce) -> Result<(Self, Vec<u8>), LoginError> {
+    pub fn begin(login: &ClientLogin, nonce: Nonce) -> Result<(Self, Vec<u8>), Error> {
         Self::begin_with(login, STANDARD.encode(nonce))
     }
 
@@ -89,12 +90,12 @@ impl ClientExchange {
     ///
     /// # Errors
     /// There is no ticket.
-    pub fn with_ticket(login: &ClientLogin, context: Box<dyn GssContext>) -> Result<(Self, Vec<u8>), LoginError> {
+    pub fn with_ticket(login: &ClientLogin, context: Box<dyn GssContext>) -> Result<(Self, Vec<u8>), Error> {
         let (client, token) = GssapiClient::begin(context)?;
         Ok((Self { login: login.clone(), state: State::Ticket(client) }, token))
     }
 
-    fn begin_with(login: &ClientLogin, nonce: String) -> Result<(Self, Vec<u8>), LoginError> {
+    fn begin_with(login: &ClientLogin, nonce: String) -> Result<(Self, Vec<u8>), Error> {
         let ClientLogin { mechanism, user, password, by_token, .. } = login;
         let has_user = Mechanism::WITH_PASSWORDS.contains(mechanism);
         if has_user && (user.is_empty() || user.contains('\0') || password.expose().contains(&0)) {
@@ -121,7 +122,7 @@ impl ClientExchange {
     ///
     /// # Errors
     /// The server does not know the password, and must not be trusted.
-    pub fn next(&mut self, answer: &[u8]) -> Result<Option<Vec<u8>>, LoginError> {
+    pub fn next(&mut self, answer: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         match std::mem::replace(&mut self.state, State::Over) {
             State::Plain | State::Token if answer.is_empty() => Ok(None),
             // The server answers once more, with the same reason as an error.
@@ -140,7 +141,7 @@ impl ClientExchange {
     }
 
     /// Returns the proof that this side knows the password.
-    fn prove(&mut self, hash: ScramHash, own: &str, bare: &str, answer: &[u8]) -> Result<Vec<u8>, LoginError> {
+    fn prove(&mut self, hash: ScramHash, own: &str, bare: &str, answer: &[u8]) -> Result<Vec<u8>, Error> {
         let name = self.login.mechanism.name();
         let Some(Greeting { nonce, salt, iterations }) = Greeting::read(answer) else {
             return fail(format!("the server violated the {name} protocol"));
@@ -166,7 +167,7 @@ impl ClientExchange {
     }
 
     /// Checks that the server knows the user's credential, too.
-    fn check(&self, signature: &Secret, answer: &[u8]) -> Result<(), LoginError> {
+    fn check(&self, signature: &Secret, answer: &[u8]) -> Result<(), Error> {
         let user = &self.login.user;
         let text = std::str::from_utf8(answer).unwrap_or_default();
         let mut attributes = text.split(',');
@@ -190,7 +191,7 @@ mod tests {
     use crate::server_login::tests::client;
     use proptest::prelude::*;
 
-    fn text(token: Result<Option<Vec<u8>>, LoginError>) -> Result<Option<String>, LoginError> {
+    fn text(token: Result<Option<Vec<u8>>, Error>) -> Result<Option<String>, Error> {
         token.map(|token| token.map(|token| String::from_utf8(token).expect("text")))
     }
 
@@ -239,7 +240,8 @@ mod tests {
             assert_eq!(first, b"n,,n=a=2Cb=3Dc,r=own");
             match (exchange.next(answer.as_bytes()), expected) {
                 (Ok(Some(_)), None) => {}
-                (Err(LoginError(why)), Some(expected)) => {
+                (Err(error), Some(expected)) => {
+                    let why = error.message();
                     assert!(why.contains(expected) && !why.contains("secret"), "{answer}: {why}");
                 }
                 (other, _) => panic!("{answer}: {other:?}"),

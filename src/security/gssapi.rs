@@ -13,7 +13,8 @@
 //! The library behind [`GssContext`] reads files and asks servers: everything here belongs on a thread that may wait.
 
 use super::kerberos_rules::KerberosRules;
-use super::server_login::{Authenticated, Credentials, Exchange, LoginError, Refusal, Step};
+use super::server_login::{Authenticated, Credentials, Exchange, Refusal, Step};
+use coreline_formats::{Error, failure};
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -154,8 +155,8 @@ pub(crate) struct GssapiClient {
     stage: Stage,
 }
 
-fn fail(error: GssError) -> LoginError {
-    LoginError(error.why)
+fn fail(error: GssError) -> Error {
+    Error::from(error.why)
 }
 
 impl GssapiClient {
@@ -163,7 +164,7 @@ impl GssapiClient {
     ///
     /// # Errors
     /// There is no ticket for the server.
-    pub(crate) fn begin(mut context: Box<dyn GssContext>) -> Result<(Self, Vec<u8>), LoginError> {
+    pub(crate) fn begin(mut context: Box<dyn GssContext>) -> Result<(Self, Vec<u8>), Error> {
         let token = context.step(&[]).map_err(fail)?;
         Ok((Self { context, stage: Stage::Proof }, token))
     }
@@ -172,7 +173,7 @@ impl GssapiClient {
     ///
     /// # Errors
     /// The server must not be trusted, or does not follow the mechanism.
-    pub(crate) fn next(&mut self, answer: &[u8]) -> Result<Option<Vec<u8>>, LoginError> {
+    pub(crate) fn next(&mut self, answer: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         match std::mem::replace(&mut self.stage, Stage::Over) {
             Stage::Proof if !self.context.is_established() => {
                 let token = self.context.step(answer).map_err(fail)?;
@@ -182,14 +183,13 @@ impl GssapiClient {
             Stage::Proof => {
                 let offer = self.context.verify(answer).map_err(fail)?;
                 if offer.len() < NO_LAYER.len() || offer[0] & NO_LAYER[0] == 0 {
-                    let why = "the server requested GSSAPI message signing or encryption";
-                    return Err(LoginError(why.to_owned()));
+                    return Err(failure!("the server requested GSSAPI message signing or encryption"));
                 }
                 self.stage = Stage::Choice;
                 self.context.sign(&NO_LAYER).map(Some).map_err(fail)
             }
             Stage::Choice if answer.is_empty() => Ok(None),
-            _ => Err(LoginError("the server violated the GSSAPI protocol".to_owned())),
+            _ => Err(failure!("the server violated the GSSAPI protocol")),
         }
     }
 }
@@ -198,7 +198,6 @@ impl GssapiClient {
 mod tests {
     use super::*;
     use crate::test_kerberos::FakeContext;
-    use coreline_formats::Error;
     use proptest::prelude::*;
 
     fn server(key: &'static [u8], is_mutual: bool, rules: &str) -> GssapiServer {
@@ -208,11 +207,11 @@ mod tests {
 
     /// Returns how many tokens the client has sent, and who it is; or the reason of the side that gives up.
     fn log_in(mut server: GssapiServer, context: Box<dyn GssContext>) -> Result<(usize, String), Error> {
-        let (mut client, mut token) = GssapiClient::begin(context).map_err(|error| error.to_string())?;
+        let (mut client, mut token) = GssapiClient::begin(context)?;
         for sent in 1.. {
             let step = server.next(&token).map_err(|refusal| refusal.to_string())?;
             let (Step::More(answer) | Step::Done(answer, _)) = &step;
-            match (client.next(answer).map_err(|error| error.to_string())?, step) {
+            match (client.next(answer)?, step) {
                 (Some(next), Step::More(_)) => token = next,
                 (None, Step::Done(_, client)) => return Ok((sent, client.principal.name)),
                 (next, step) => panic!("the sides do not agree: {next:?}, {step:?}"),

@@ -3,7 +3,7 @@
 use crate::certificate_checks::readable;
 use crate::key_store::{Identity, place, read_keys, with_public_key};
 use crate::settings::TlsSettings;
-use crate::tls_config::{CertificateError, StoreFiles};
+use crate::tls_config::StoreFiles;
 use coreline_formats::{Error, failure};
 use rustls::client::{ResolvesClientCert, verify_server_name};
 use rustls::crypto::CryptoProvider;
@@ -24,7 +24,7 @@ pub(crate) fn own_certificates(
     settings: &TlsSettings,
     files: &StoreFiles,
     provider: &CryptoProvider,
-) -> Result<Option<OwnCertificates>, CertificateError> {
+) -> Result<Option<OwnCertificates>, Error> {
     let Some(store) = &settings.key_store else { return Ok(None) };
     let (mut usable, mut first_error) = (Vec::new(), None);
     for identity in read_keys(store, files.key_store.as_deref())? {
@@ -35,7 +35,7 @@ pub(crate) fn own_certificates(
     }
     // As in Java, a key that TLS cannot use does no harm beside one that it can.
     match first_error.filter(|_| usable.is_empty()) {
-        Some(why) => Err(CertificateError(format!("{}{why}", place(store, "ssl.keystore")))),
+        Some(why) => Err(failure!("{}{why}", place(store, "ssl.keystore"))),
         None => Ok(Some(OwnCertificates(usable))),
     }
 }

@@ -53,11 +53,6 @@ pub enum Step {
     Done(Vec<u8>, Authenticated),
 }
 
-/// The client's side cannot log in, or must not trust the server.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct LoginError(pub String);
-
 /// The server does not let a client in. The display is for the log: the client is only told [`Refusal::told`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Refusal {

@@ -7,8 +7,8 @@ use super::certificate_checks::{ClientVerifier, ServerVerifier, Trust};
 use super::key_store::{certificates_of, place, read_trusted};
 use super::settings::{ClientAuth, TlsSettings, TlsVersion};
 use crate::own_certificates::own_certificates;
-use coreline_formats::Error;
 use coreline_formats::cold::Order;
+use coreline_formats::{Error, failure};
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::Ticketer;
@@ -41,28 +41,11 @@ impl std::fmt::Debug for StoreFiles {
     }
 }
 
-/// A store that cannot be used. The message names the setting, and has no secret.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct CertificateError(pub String);
-
-impl From<String> for CertificateError {
-    fn from(message: String) -> Self {
-        Self(message)
-    }
-}
-
-impl From<Error> for CertificateError {
-    fn from(error: Error) -> Self {
-        Self(error.into_message())
-    }
-}
-
 /// Returns the configuration of a listener.
 ///
 /// # Errors
-/// A store is damaged, has another format or password, or no key.
-pub fn server_config(settings: &TlsSettings, files: &StoreFiles) -> Result<Arc<ServerConfig>, CertificateError> {
+/// A store is damaged, has another format or password, or no key. The message names the setting, and has no secret.
+pub fn server_config(settings: &TlsSettings, files: &StoreFiles) -> Result<Arc<ServerConfig>, Error> {
     let provider = provider(settings)?;
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider));
     let builder = builder.with_protocol_versions(&versions(settings)).map_err(wrong_versions)?;
@@ -91,7 +74,7 @@ pub fn server_config(settings: &TlsSettings, files: &StoreFiles) -> Result<Arc<S
 ///
 /// # Errors
 /// As [`server_config`].
-pub fn client_config(settings: &TlsSettings, files: &StoreFiles) -> Result<Arc<ClientConfig>, CertificateError> {
+pub fn client_config(settings: &TlsSettings, files: &StoreFiles) -> Result<Arc<ClientConfig>, Error> {
     let provider = provider(settings)?;
     let verifier = ServerVerifier { trust: trust(settings, files)?, checks_host: settings.checks_host };
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
@@ -121,7 +104,7 @@ pub(super) fn default_provider() -> CryptoProvider {
 }
 
 /// Returns the cryptography, with the cipher suites that the settings allow, in their order.
-fn provider(settings: &TlsSettings) -> Result<Arc<CryptoProvider>, CertificateError> {
+fn provider(settings: &TlsSettings) -> Result<Arc<CryptoProvider>, Error> {
     let mut provider = default_provider();
     if !settings.cipher_suites.is_empty() {
         let all: Vec<String> = provider.cipher_suites.iter().map(java_name).collect();
@@ -132,7 +115,7 @@ fn provider(settings: &TlsSettings) -> Result<Arc<CryptoProvider>, CertificateEr
         provider.cipher_suites.retain(|suite| place(suite).is_some());
         provider.cipher_suites.order_by_key(place);
         if provider.cipher_suites.is_empty() {
-            return Err(CertificateError(format!("ssl.cipher.suites: expected some of {}", all.join(", "))));
+            return Err(failure!("ssl.cipher.suites: expected some of {}", all.join(", ")));
         }
     }
     Ok(Arc::new(provider))
@@ -147,20 +130,20 @@ fn versions(settings: &TlsSettings) -> Vec<&'static SupportedProtocolVersion> {
 }
 
 /// Returns the error of versions that none of the cipher suites is for.
-fn wrong_versions(_: rustls::Error) -> CertificateError {
+fn wrong_versions(_: rustls::Error) -> Error {
     let expected = "expected a cipher suite for one of the versions in ssl.enabled.protocols";
-    CertificateError(format!("ssl.cipher.suites: {expected}"))
+    failure!("ssl.cipher.suites: {expected}")
 }
 
 /// Reads the trust store.
-pub(crate) fn trust(settings: &TlsSettings, files: &StoreFiles) -> Result<Trust, CertificateError> {
+pub(crate) fn trust(settings: &TlsSettings, files: &StoreFiles) -> Result<Trust, Error> {
     let (mut roots, algorithms) = (RootCertStore::empty(), default_provider().signature_verification_algorithms);
     let Some(store) = &settings.trust_store else {
         // Some of a system's CAs may be too odd for the library. There are others.
         roots.add_parsable_certificates(certificates_of(files.trust_store.as_deref().unwrap_or_default()));
         if roots.is_empty() {
             let expected = "expected a file, because this system has no CA certificates of its own";
-            return Err(CertificateError(format!("ssl.truststore.location: {expected}")));
+            return Err(failure!("ssl.truststore.location: {expected}"));
         }
         return Ok(Trust { roots, configured: Vec::new(), algorithms });
     };
@@ -179,7 +162,6 @@ mod tests {
     use super::*;
     use crate::certificate_authority::Authority;
     use crate::own_certificates::OwnCertificates;
-    use coreline_formats::failure;
     use p12_keystore::{Certificate, KeyStore, KeyStoreEntry, PrivateKey, PrivateKeyChain};
     use pkcs8::pkcs5::pbes2::Parameters;
     use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ED25519};
@@ -211,7 +193,7 @@ mod tests {
     fn listener(file: &[u8], more: Pairs<'_>) -> Result<Arc<ServerConfig>, Error> {
         let settings = settings(&[&[("ssl.keystore.location", "/keys")][..], more].concat());
         let files = StoreFiles { key_store: Some(file.to_vec()), trust_store: None };
-        server_config(&settings, &files).map_err(|error| failure!("{error}"))
+        server_config(&settings, &files)
     }
 
     /// A key with its certificate, in all formats.

@@ -8,7 +8,7 @@ mod library;
 mod library;
 
 use super::tls::HandshakePlaces;
-use coreline_formats::{Error, failure};
+use coreline_formats::Error;
 use coreline_security::client_login::ClientExchange;
 use coreline_security::gssapi::{GssContext, GssapiServer};
 use coreline_security::kerberos_rules::KerberosRules;
@@ -77,6 +77,6 @@ pub(super) fn begin(
     let _turn = TICKETS.lock().unwrap_or_else(PoisonError::into_inner);
     let service = format!("{}@{host}", settings.service);
     let begun = library::initiate(settings.principal.as_deref(), &service)
-        .and_then(|context| ClientExchange::with_ticket(login, context).map_err(|error| failure!("{error}")));
+        .and_then(|context| ClientExchange::with_ticket(login, context));
     begun.map_err(|why| why.about(format_args!("failed to obtain a Kerberos ticket for {service}")))
 }

@@ -157,7 +157,7 @@ impl Outgoing {
                     let _ = thread.run(move || login.renew_token(now_ms)).await;
                 }));
             }
-            return ClientExchange::begin(&settings, nonce).map_err(|error| failure!("{error}"));
+            return ClientExchange::begin(&settings, nonce);
         }
         let host = host.to_owned();
         thread.run(move || login.begin(&host, nonce, now_ms)).await.map_err(|error| error.to_string())?

@@ -3,7 +3,7 @@
 
 use super::access_tokens::AccessTokens;
 use super::kerberos;
-use coreline_formats::{Error, failure};
+use coreline_formats::Error;
 use coreline_security::client_login::ClientExchange;
 use coreline_security::server_login::Nonce;
 use coreline_security::settings::{ClientLogin, TokenSource};
@@ -55,6 +55,6 @@ impl OwnLogin {
             return kerberos::begin(&self.settings, tickets, host);
         }
         let login = self.tokens.complete(&self.settings, now_ms)?;
-        ClientExchange::begin(&login, nonce).map_err(|error| failure!("{error}"))
+        ClientExchange::begin(&login, nonce)
     }
 }

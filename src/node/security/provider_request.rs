@@ -90,11 +90,7 @@ pub fn client_for(
     response_within: Duration,
 ) -> Result<BlockingClient, Error> {
     let is_encrypted = url.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https:"));
-    let tls = if is_encrypted {
-        Some(client_config(tls, &read_files(tls)?).map_err(|error| error.to_string())?)
-    } else {
-        None
-    };
+    let tls = if is_encrypted { Some(client_config(tls, &read_files(tls)?)?) } else { None };
     let client = Client::new(tls, Limits { connect_within, response_within, response_bytes: ANSWER_BYTES_MAX });
     BlockingClient::new(client).map_err(|cause| failure!("cannot start the HTTP client: {cause}"))
 }

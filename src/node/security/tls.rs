@@ -48,7 +48,7 @@ use coreline_security::distinguished_name::subject;
 use coreline_security::principal_mapping::PrincipalMapping;
 use coreline_security::settings::TlsSettings;
 use coreline_security::tls_config::{
-    CertificateError, StoreFiles, client_config, has_expired, key_store_warnings, server_config, unknown_cipher_suites,
+    StoreFiles, client_config, has_expired, key_store_warnings, server_config, unknown_cipher_suites,
 };
 use coreline_security::tls_errors::{in_words, of_client};
 use coreline_shards::Blocking;
@@ -75,7 +75,7 @@ fn warn_of_ignored_settings(settings: &TlsSettings) {
 }
 
 /// Returns the configuration of a listener, and logs what is wrong with its key store but does not prevent its use.
-fn listener_config(settings: &TlsSettings, files: &StoreFiles) -> Result<Arc<ServerConfig>, CertificateError> {
+fn listener_config(settings: &TlsSettings, files: &StoreFiles) -> Result<Arc<ServerConfig>, Error> {
     let config = server_config(settings, files)?;
     if let Some(now) = config.time_provider.current_time() {
         key_store_warnings(settings, files, now).iter().for_each(|warning| tracing::warn!("{warning}"));

@@ -10,7 +10,7 @@ use crate::security::secret_files::warn_if_open;
 use coreline_formats::{Error, failure};
 use coreline_io::Monotonic;
 use coreline_security::settings::{AllowedPaths, Store, StoreSource, TlsSettings};
-use coreline_security::tls_config::{CertificateError, SYSTEM_AUTHORITIES, StoreFiles};
+use coreline_security::tls_config::{SYSTEM_AUTHORITIES, StoreFiles};
 use coreline_shards::Blocking;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -26,7 +26,7 @@ const LOOK_AGAIN: Duration = Duration::from_secs(10);
 const STORE_BYTES_MAX: u64 = 16 << 20;
 
 /// Makes a configuration of rustls.
-type Make<C> = fn(&TlsSettings, &StoreFiles) -> Result<Arc<C>, CertificateError>;
+type Make<C> = fn(&TlsSettings, &StoreFiles) -> Result<Arc<C>, Error>;
 
 /// The configuration of a listener, or of connections to others, as the files were last read. All shards share it.
 #[derive(Debug)]
@@ -163,7 +163,7 @@ impl<C> Shared<C> {
 }
 
 fn configure<C>(settings: &TlsSettings, make: Make<C>) -> Result<Arc<C>, Error> {
-    make(settings, &read_files(settings)?).map_err(|error| failure!("{error}"))
+    make(settings, &read_files(settings)?)
 }
 
 /// Checks the files that a client names before they are read: a pipe would block the thread, and a device fill the memory.

@@ -51,11 +51,11 @@ fn load(uses: &[StoreUse<'_>], stores: Option<&Stores>) -> Result<(), Error> {
         check_regular_files(&new)?;
         let files = read_files(&new)?;
         if !is_client {
-            server_config(&new, &files).map_err(|error| error.to_string())?;
+            server_config(&new, &files)?;
         }
         // A listener that asks for no certificates does not read its trust store.
         if *is_client || new.trust_store.is_some() {
-            client_config(&new, &files).map_err(|error| error.to_string())?;
+            client_config(&new, &files)?;
         }
     }
     Ok(())
@@ -120,8 +120,8 @@ fn check_peers(
 
 /// Completes a handshake in memory. Returns the subject of the client's certificate, if the server has got one.
 fn handshake(client: &TlsSettings, server: &TlsSettings, host: &str) -> Result<Option<String>, Error> {
-    let client = client_config(client, &read_files(client)?).map_err(|error| error.to_string())?;
-    let server = server_config(server, &read_files(server)?).map_err(|error| error.to_string())?;
+    let client = client_config(client, &read_files(client)?)?;
+    let server = server_config(server, &read_files(server)?)?;
     let host = ServerName::try_from(host.to_owned()).map_err(|error| error.to_string())?;
     let complete = || -> Result<Connection, rustls::Error> {
         let mut client = Connection::from(ClientConnection::new(client, host)?);
