@@ -7,6 +7,7 @@
 //! ```
 
 use super::{BATCHES_REMEMBERED, BatchMetadata, ProducerEntry, ProducerStates};
+use crate::cold::Gather;
 use crate::ids::{Offset, ProducerEpoch, ProducerId};
 use bytes::{Buf, BufMut};
 use std::collections::VecDeque;
@@ -76,7 +77,7 @@ impl ProducerStates {
                 entry.batches.pop_front();
             }
         }
-        states.open = states.iter().filter_map(|(id, p)| Some((p.current_txn_first_offset?, id))).collect();
+        states.open = states.iter().filter_map(|(id, p)| Some((p.current_txn_first_offset?, id))).gather();
         Some(states)
     }
 }
