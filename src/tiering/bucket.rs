@@ -15,10 +15,11 @@
 
 use crate::TierError;
 use crate::encoding::Malformed;
-use crate::manifest::{Entry, Manifest, Name};
+use crate::manifest::{Entry, Manifest, Name, subfolder_of};
 use crate::object_format::Block;
 use crate::turns::checksum_in_pieces;
 use bytes::Bytes;
+use coreline_formats::cold::Order;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
 use coreline_io::objects::{Condition, ObjectError, ObjectStore, Version};
 use std::rc::Rc;
@@ -158,7 +159,7 @@ impl Bucket {
     pub async fn partitions(&self) -> Result<Vec<PartitionId>, TierError> {
         let mut ids: Vec<_> =
             self.store.list(&self.folder).await?.iter().filter_map(|name| parse_folder(name)).collect();
-        ids.sort_unstable();
+        ids.order();
         Ok(ids)
     }
 
@@ -166,7 +167,7 @@ impl Bucket {
     pub(crate) async fn subfolders(&self, id: PartitionId) -> Result<Vec<u64>, TierError> {
         let mut numbers: Vec<u64> =
             self.store.list(&self.folder_of(id)).await?.iter().filter_map(|name| name.parse().ok()).collect();
-        numbers.sort_unstable();
+        numbers.order();
         Ok(numbers)
     }
 
@@ -174,6 +175,16 @@ impl Bucket {
     pub(crate) async fn names(&self, id: PartitionId, subfolder: u64) -> Result<Vec<Name>, TierError> {
         let listed = self.store.list(&self.key(id, subfolder)).await?;
         Ok(listed.iter().filter_map(|name| Name::parse(&format!("{subfolder}/{name}"))).collect())
+    }
+
+    /// Returns the objects from a sequence number on, without pages. A claim that fails leaves pages for any number.
+    pub(crate) async fn uploads_from(&self, id: PartitionId, sequence: u64) -> Result<Vec<Name>, TierError> {
+        let mut uploads = Vec::new();
+        for subfolder in self.subfolders(id).await?.into_iter().filter(|n| *n >= subfolder_of(sequence)) {
+            let names = self.names(id, subfolder).await?;
+            uploads.extend(names.into_iter().filter(|name| !name.is_page && name.sequence >= sequence));
+        }
+        Ok(uploads)
     }
 
     /// Removes a folder that has outlived its last object, as in Azure's hierarchical namespace. Otherwise each cleanup would

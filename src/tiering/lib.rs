@@ -12,7 +12,8 @@
 //! 1. A leader writes its epoch to the manifest before it changes anything else. The writes of earlier leaders then fail.
 //! 2. Local records are deleted only after a write of the manifest that names their objects and announces that deletion.
 //! 3. The name of an object has the sequence number of the manifest that it is to be added to. Once there is a later manifest
-//!    that does not name the object, none ever will, so it can be deleted.
+//!    that does not name the object, none ever will, so it can be deleted. An old version of the manifest would break that, so
+//!    whoever continues one first looks for objects with higher numbers.
 //!
 //! They hold within one incarnation of a cluster. A broker proves that its incarnation owns the store before it claims a
 //! manifest or deletes an object.
@@ -25,7 +26,7 @@
 //! | `owner`, `ownership_check`, `witnesses` | which incarnation of the cluster owns the store, and how a broker makes sure of that |
 //! | `shard`, `host` | [`Tiers`], the state of one shard; its interface to the local logs and the metadata |
 //! | `manifest_loading`, `manifest_rebuild` | adapt the stored manifest to the leader's log; rebuild it from the objects |
-//! | `outdated_manifests` | refuses a manifest from before another incarnation had the partition |
+//! | `outdated_manifests` | recognises an old version of a manifest, so that nothing newer is deleted for it |
 //! | `lost_offsets` | makes reads fail at offsets without a known object, and reports them |
 //! | `saved_start` | keeps the log start offset for a rebuild |
 //! | `manifest_writer` | the work of one pass; fencing, and writes of the manifest |

@@ -4,6 +4,7 @@
 //! | the manifest | the leader |
 //! | --- | --- |
 //! | is from before the partition last changed incarnations | [refuses](crate::outdated_manifests) it |
+//! | has newer objects beside it | adds them, or [refuses](crate::outdated_manifests) it if it would not continue its log |
 //! | is that of another incarnation | returns to the one that its own incarnation last had, or begins anew if it had none |
 //! | is that of an earlier incarnation, and its own has none saved | rebuilds it before it serves records from it |
 //! | is that of a later incarnation, and whether its own had one is unknown | takes the offsets before its log for lost |
@@ -76,6 +77,10 @@ impl Tiers {
         if let Some(stored) = stored.as_ref().filter(|_| !was_never_restored) {
             self.bucket.refuse_outdated(led.id, stored).await?;
         }
+        let is_outdated = match &stored {
+            Some(stored) => Box::pin(self.bucket.newer_than(led.id, stored)).await?.is_some(),
+            None => false,
+        };
         // Read after the manifest, so that the log has all that another shard has uploaded in this epoch.
         let (mut local, leadership, epoch) = (self.local(led).await?, self.leadership(led)?, led.term.epoch);
         let superseded = stored.clone().filter(|stored| restore_of(stored.metadata_index) != me.restore);
@@ -87,6 +92,7 @@ impl Tiers {
         let stored = match &superseded {
             None => stored,
             Some(other) => Some(match self.bucket.saved_manifest(led.id, me.restore).await? {
+                Some(_) if is_outdated => return Err(self.bucket.outdated(led.id)),
                 Some((own, _)) if own == Manifest::default() => Manifest {
                     leader_epoch: epoch,
                     generation: led.term.generation,
@@ -129,8 +135,9 @@ impl Tiers {
                 view.manifest = stored;
                 // This incarnation need not descend from that one. A rebuild from all objects is refused if that matters.
                 let may_be_other_history = is_of_earlier && view.manifest.start < local.start;
-                let needs_all = is_inherited && (view.manifest.end < local.start || may_be_other_history);
-                if needs_all || !view.manifest.covers(local.start) || local.end < view.manifest.end {
+                let needs_all =
+                    is_inherited && (is_outdated || view.manifest.end < local.start || may_be_other_history);
+                if needs_all || is_outdated || !view.manifest.covers(local.start) || local.end < view.manifest.end {
                     let from = if is_inherited && !needs_all { sequence } else { unnamed_from };
                     self.rebuild(led, &mut view, &local, from).await?;
                     local = self.local(led).await?;
@@ -139,6 +146,7 @@ impl Tiers {
                     view.manifest.lose_all_before(local.start, self.rt.wall_ms());
                 }
             }
+            Some(_) if is_outdated => return Err(self.bucket.outdated(led.id)),
             Some(old) => {
                 let given_up = Some(GivenUp { sequence, metadata_index: leadership.metadata_index });
                 if old.closed_ms.is_none() && self.holds_set_aside(given_up) {
@@ -149,6 +157,10 @@ impl Tiers {
                 }
             }
             None => {
+                // With a lower number than the saved one, it would look outdated, and would never be saved itself.
+                if !was_never_restored && let Some((own, _)) = self.bucket.saved_manifest(led.id, me.restore).await? {
+                    view.manifest.sequence = own.sequence;
+                }
                 self.rebuild(led, &mut view, &local, 0).await?;
                 local = self.local(led).await?;
             }

@@ -27,9 +27,11 @@ use crate::manifest::{Entry, Manifest, Name, subfolder_of};
 use crate::manifest_loading::View;
 use crate::object_format::{ObjectBuilder, select, split_object};
 use crate::ownership_check::Standing;
+use crate::saved_start::DISOWNED;
 use crate::shard::{Led, Tiers};
 use bytes::Bytes;
 use coreline_cluster::controller::object_store::restore_of;
+use coreline_formats::cold::{Gather, Order};
 use coreline_formats::ids::{LEADER_EPOCHS_OF_RESTORE, LeaderEpoch, Offset};
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_formats::log::retention::LocalFacts;
@@ -111,9 +113,15 @@ impl Tiers {
             }
         }
         // Of the attempts at one upload, the longest has all that the manifest may have named.
-        objects.sort_unstable_by_key(|(entry, _)| (entry.name.sequence, entry.name.base, -entry.end));
+        objects.order_by_key(|(entry, _)| (entry.name.sequence, entry.name.base, -entry.end));
         objects.dedup_by_key(|(entry, _)| (entry.name.sequence, entry.name.base));
-        let bases: BTreeSet<i64> = objects.iter().map(|(entry, _)| entry.name.base).collect();
+        let bases: BTreeSet<i64> = objects.iter().map(|(entry, _)| entry.name.base).gather();
+        let saved = self.saved_start(led).await?;
+        view.manifest.sequence = view.manifest.sequence.max(saved.map_or(0, |saved| saved.sequence));
+        let own_from = saved.filter(|saved| saved.is_own && saved.offset == DISOWNED).map_or(0, |saved| saved.sequence);
+        let disowned = objects.partition_point(|(entry, _)| entry.name.sequence < own_from);
+        view.manifest.set_aside.extend(objects.drain(..disowned).map(|(entry, _)| entry));
+        let saved = saved.filter(|saved| saved.offset != DISOWNED);
         let (own, later): (Vec<_>, Vec<_>) =
             objects.into_iter().partition(|(_, epochs)| epochs.latest() <= Some(led.term.epoch));
         let has_later_restore = match view.standing {
@@ -127,12 +135,10 @@ impl Tiers {
         let manifest = &mut view.manifest;
         // What cannot be used is not deleted for that.
         let newest_ms = self.rt.wall_ms();
-        let stub = |name: Name| Entry { name, end: name.base.saturating_add(1), newest_ms, ..Entry::default() };
-        manifest.set_aside.extend(unreadable.into_iter().filter(|name| !bases.contains(&name.base)).map(stub));
+        unreadable.retain(|name| !bases.contains(&name.base));
+        manifest.set_aside.extend(unreadable.into_iter().map(|name| stub(name, newest_ms)));
         manifest.set_aside.extend(later.iter().map(|(entry, _)| *entry).chain(given_back));
-        let saved = self.saved_start(led).await?;
         let mut unapplied = saved.filter(|saved| saved.sequence >= from);
-        manifest.sequence = manifest.sequence.max(unapplied.map_or(0, |saved| saved.sequence));
         let mut delete_before = |manifest: &mut Manifest, next_object: u64| {
             if let Some(saved) = unapplied.take_if(|saved| saved.is_own && saved.sequence <= next_object) {
                 // Local records are never deleted for it: an unclean election may have used their offsets again. Kept backups
@@ -172,7 +178,7 @@ impl Tiers {
         if let Some(lost) = manifest.live_entries().iter().find(is_local).copied() {
             manifest.cut_at(lost.name.base.max(local.start).max(manifest.start));
         }
-        let in_log: BTreeSet<_> = manifest.entries.iter().map(|entry| (entry.name, entry.end)).collect();
+        let in_log: BTreeSet<_> = manifest.entries.iter().map(|entry| (entry.name, entry.end)).gather();
         manifest.set_aside.retain(|entry| !in_log.contains(&(entry.name, entry.end)));
         Ok(())
     }
@@ -236,27 +242,37 @@ impl Tiers {
         if let Some(known) = led.summaries.borrow().get(&name) {
             return Ok(known.clone());
         }
+        let pause = async || self.rt.yield_if_due().await;
         let summary = match self.bucket.store.get(&self.bucket.key(led.id, name), None).await? {
-            Some((bytes, _)) => self.summarise(name, &bytes).await.ok(),
+            Some((bytes, _)) => summarise(name, &bytes, self.rt.wall_ms(), &pause).await.ok(),
             None => None,
         };
         led.summaries.borrow_mut().insert(name, summary.clone());
         Ok(summary)
     }
+}
 
-    async fn summarise(&self, name: Name, object: &Bytes) -> Result<Upload, Malformed> {
-        let ((blocks, index_at), mut builder) = (split_object(name, object)?, ObjectBuilder::default());
-        for (block, checksum) in blocks {
-            if crc32c::crc32c(&block) != checksum {
-                return Err("a checksum does not match");
-            }
-            let batches = select(&block, (i64::MIN, i64::MAX), usize::MAX, true)?;
-            let pause = async || self.rt.yield_if_due().await;
-            builder.add(&batches, i64::MAX, &pause).await.map_err(|_| "it has an invalid batch")?;
+/// Returns an entry that keeps an object which cannot be read.
+pub(crate) fn stub(name: Name, newest_ms: i64) -> Entry {
+    Entry { name, end: name.base.saturating_add(1), newest_ms, ..Entry::default() }
+}
+
+/// Checks an object, and describes it. Records without timestamps count as written at `now_ms`.
+pub(crate) async fn summarise(
+    name: Name,
+    object: &Bytes,
+    now_ms: i64,
+    pause: &impl AsyncFn(),
+) -> Result<Upload, Malformed> {
+    let ((blocks, index_at), mut builder) = (split_object(name, object)?, ObjectBuilder::default());
+    for (block, checksum) in blocks {
+        if crc32c::crc32c(&block) != checksum {
+            return Err("a checksum does not match");
         }
-        let epochs = builder.epochs.clone();
-        let (entry, _) =
-            builder.finish(name, self.rt.wall_ms()).filter(|(entry, _)| entry.end > name.base).ok_or("it is empty")?;
-        Ok((Entry { index_at: index_at as u64, index_len: (object.len() - index_at) as u32, ..entry }, epochs))
+        let batches = select(&block, (i64::MIN, i64::MAX), usize::MAX, true)?;
+        builder.add(&batches, i64::MAX, pause).await.map_err(|_| "it has an invalid batch")?;
     }
+    let epochs = builder.epochs.clone();
+    let (entry, _) = builder.finish(name, now_ms).filter(|(entry, _)| entry.end > name.base).ok_or("it is empty")?;
+    Ok((Entry { index_at: index_at as u64, index_len: (object.len() - index_at) as u32, ..entry }, epochs))
 }

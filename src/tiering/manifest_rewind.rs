@@ -137,6 +137,16 @@ impl Bucket {
                 // The leader rebuilds an outdated manifest. It would take a rewound one for proof that the records are lost.
                 return Ok(());
             }
+            if let Some(newer) = self.newer_than(id, &stored).await? {
+                // The leader would begin anew, and keep nothing of what is set aside here.
+                if stored.closed_ms.is_some() || manifest.generation < origin.generation {
+                    return Err(self.outdated(id));
+                }
+                if let Some(deleted_before) = newer.start.filter(|_| is_of_backup) {
+                    manifest.expire(deleted_before.min(manifest.end), i64::MIN);
+                }
+                self.keep_newer(id, newer, &mut manifest).await?;
+            }
             if !stored.set_aside.is_empty() {
                 self.withdraw_discard(id).await?;
             }
@@ -184,6 +194,10 @@ impl Bucket {
                 Err(TierError::Corrupt(_)) => None,
                 found => found?,
             };
+            if found.as_ref().is_none_or(|(stored, _)| stored.metadata_index < metadata_index) {
+                // The manifest may be missing, now or later.
+                self.disown(id, metadata_index).await?;
+            }
             let is_old = |stored: &Manifest| stored.closed_ms.is_none() && stored.metadata_index < metadata_index;
             let Some((stored, version)) = found.filter(|(stored, _)| is_old(stored)) else { return Ok(()) };
             if !stored.set_aside.is_empty() {
@@ -192,6 +206,7 @@ impl Bucket {
             // A request for the whole topic is also left in the partitions that were tiered then.
             self.store.delete(&self.key(id, DISCARD)).await?;
             self.save_manifest(id, &stored).await?;
+            let newer = self.newer_than(id, &stored).await?;
             let set_aside = stored.all_entries().copied().collect();
             let Manifest { sequence, generation, topic, .. } = stored;
             let mut empty = Manifest {
@@ -203,6 +218,9 @@ impl Bucket {
                 set_aside,
                 ..Manifest::default()
             };
+            if let Some(newer) = newer {
+                self.keep_newer(id, newer, &mut empty).await?;
+            }
             match self.put_manifest(id, &mut empty, Some(version)).await {
                 Err(TierError::Store(ObjectError::Conflict)) => {}
                 written => return written.map(drop),

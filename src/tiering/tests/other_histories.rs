@@ -63,6 +63,26 @@ fn records_that_a_restore_has_undone_are_kept_and_not_served_once_the_partition_
 }
 
 #[test]
+fn a_rebuild_keeps_and_does_not_serve_the_objects_of_a_partition_that_the_backup_had_untiered() {
+    for is_missing_at_restore in [false, true] {
+        let first = Single::new(1, 0..16, small_options());
+        let lose_manifest = || first.bucket.borrow_mut().objects.retain(|key, _| !key.ends_with("/manifest"));
+        let (second, objects) = (restored(&first, 1), first.data_keys());
+        if is_missing_at_restore {
+            lose_manifest();
+        }
+        let restoring = first.tiers.bucket.set_all_aside(partition(0), LeaderEpoch(100_000), RESTORED);
+        first.world.block_on(restoring).expect("no faults");
+        lose_manifest();
+        (0..8).for_each(|time| second.broker.append(time));
+        second.broker.starts.replace(vec![16]);
+        second.clean_up_for(10);
+        assert_eq!((second.read_all(), second.problems()), (Ok((16, second.broker.between(16, 24))), String::new()));
+        assert!(objects.iter().all(|key| second.keys().contains(key)));
+    }
+}
+
+#[test]
 fn a_partition_that_its_topic_lacks_is_kept_and_reported_until_it_is_discarded() {
     let first = Single::new(2, 0..16, small_options());
     let second = restored(&first, 1);

@@ -365,6 +365,61 @@ fn a_restore_refuses_a_manifest_from_before_the_last_one() {
     assert_eq!(production.bucket.borrow().objects, before);
 }
 
+#[test]
+fn a_manifest_of_an_earlier_generation_is_refused_once_the_next_has_uploaded() {
+    for is_closed in [false, true] {
+        let single = Single::new(1, 0..16, small_options());
+        let view = single.broker.view.get();
+        if is_closed {
+            single.broker.view.set(View { index: 2, generation: 1, is_tiered: false, ..view });
+            single.clean_up_for(5);
+        }
+        let copy = ManifestCopy::of(&single);
+        single.broker.view.set(View { index: 3, generation: 1, ..view });
+        upload(&single, 8);
+        let leader = lose_the_manifest(&copy.check_refused(&single));
+        assert_eq!((leader.read_all(), leader.problems()), (Ok((32, leader.broker.between(32, 64))), String::new()));
+    }
+}
+
+#[test]
+fn a_restore_sets_aside_the_uploads_that_an_outdated_manifest_does_not_know() {
+    let production = Single::new(1, 0..16, small_options());
+    let copy = ManifestCopy::of(&production);
+    upload(&production, 8);
+    copy.put_back(&production);
+    let (objects, restored) = (production.data_keys(), restore(&production));
+    upload(&restored, 32);
+    upload(&restored, 0);
+    assert!(has_all(&restored, &objects));
+    assert_eq!((restored.read_all(), restored.problems()), (Ok((0, restored.broker.between(0, 80))), String::new()));
+}
+
+#[test]
+fn a_takeover_refuses_an_outdated_manifest_of_the_other_incarnation() {
+    let production = Single::new(1, 0..16, small_options());
+    let restored = restore(&production);
+    let copy = ManifestCopy::of(&restored);
+    upload(&restored, 8);
+    take_over(&production);
+    production.world.block_on(production.tiers.check()).expect("taken over");
+    copy.check_refused(&production);
+}
+
+#[test]
+fn an_outdated_manifest_does_not_bring_deleted_records_back() {
+    for is_restored in [false, true] {
+        let single = Single::new(1, 0..16, small_options());
+        let copy = ManifestCopy::of(&single);
+        single.world.block_on(single.tiers.delete_records(partition(0), 12)).expect("deleted");
+        copy.put_back(&single);
+        let leader = if is_restored { restore(&single) } else { single.restart() };
+        leader.clean_up_for(5);
+        let expected = Ok((12, leader.broker.between(12, leader.broker.end())));
+        assert_eq!((leader.read_all(), leader.problems()), (expected, String::new()));
+    }
+}
+
 /// The store is the same as if the restore had failed between its two writes.
 #[test]
 fn a_manifest_that_was_saved_and_not_replaced_is_used() {
