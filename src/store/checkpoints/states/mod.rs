@@ -52,7 +52,6 @@ use crate::partition::Partition;
 use crate::request_queue::RequestQueue;
 use crate::types::FatalReason;
 use bytes::Bytes;
-use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::id_map::IdMap;
 use coreline_formats::ids::{Offset, PartitionId};
@@ -411,7 +410,7 @@ impl StateCheckpoints {
     /// Returns the offsets that the unused states from startup reach.
     #[cfg(test)]
     pub(crate) fn recovered_ends(&self) -> std::collections::BTreeMap<PartitionId, i64> {
-        self.recovered.borrow().entries().map(|(id, (to, _))| (id, *to)).gather()
+        self.recovered.borrow().entries().map(|(id, (to, _))| (id, *to)).collect()
     }
 
     /// Returns the number of frames in the file.
