@@ -150,7 +150,8 @@ impl Truncation {
         if cut_offset < start {
             return Ok(false);
         }
-        let guard = self.storage.files.invalidate(partition).await.map_err(read_failed)?;
+        let guard = self.storage.files.invalidate_to_free_space(partition).await;
+        let guard = guard.map_err(|code| ReadError::new(code, "the partition's state could not be invalidated"))?;
         let mut marked = guard.mark_rewritten().await;
         if marked.as_ref().is_err_and(|error| error.kind == IoErrorKind::StorageFull) {
             // Without the truncation, a follower cannot free the segment that it ends in.

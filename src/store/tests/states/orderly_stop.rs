@@ -138,6 +138,21 @@ fn a_full_disk_does_not_keep_the_states() {
     });
 }
 
+#[test]
+fn a_truncation_needs_no_room_in_the_file_of_states() {
+    let (world, node) = world(57);
+    with_store(&world, &node, async |store| {
+        append(&store, (0..3).map(|n| batch_of(&[n], 100))).await;
+        flush(&store, id(0)).await;
+        assert!(store.common.partitions.get_active(id(0)).expect("assigned").has_checkpoint.get());
+        node.disk_faults(|f| f.no_room(DiskOp::Write, checkpoints::states::file::STATES_FILE));
+        assert_eq!(store.log(id(0)).truncate(Offset(1)).await.expect("cut").log_end, Offset(1));
+        node.disk_faults(|f| f.clear());
+    });
+    die(&node, CrashKind::Kill);
+    with_store(&world, &node, async |store| assert_eq!(numbers(&store, 0).await, [0]));
+}
+
 /// The process ends right after a stop. To see it fail, let `close` pass over partitions with a turn.
 #[test]
 fn a_stop_waits_until_a_log_is_cut() {
