@@ -59,8 +59,8 @@ impl Bucket {
 
     /// Sets the uploads that an outdated manifest does not know aside in the `next` one.
     pub(crate) async fn keep_newer(&self, id: PartitionId, newer: Newer, next: &mut Manifest) -> Result<(), TierError> {
-        // For records without timestamps. There is no clock here.
-        let newest_ms = next.all_entries().map(|entry| entry.newest_ms).max().unwrap_or(0);
+        // For records without timestamps. There is no clock here, and what has no known age must not expire.
+        let newest_ms = next.all_entries().map(|entry| entry.newest_ms).max().unwrap_or(i64::MAX);
         for name in newer.uploads {
             if let Some((object, _)) = self.store.get(&self.key(id, name), None).await? {
                 let summary = summarise(name, &object, newest_ms, &async || {}).await;
@@ -76,16 +76,18 @@ impl Bucket {
     /// # Errors
     /// [`TierError::Blocked`] if it is outdated; any other error if that is not known.
     pub(crate) async fn refuse_outdated(&self, id: PartitionId, stored: &Manifest) -> Result<(), TierError> {
-        let Some((saved, _)) = self.saved_manifest(id, restore_of(stored.metadata_index)).await? else { return Ok(()) };
-        let is_outdated = if saved == *stored {
-            // It is saved before it is replaced, and that write may have failed.
-            self.newer_than(id, stored).await?.is_some()
-        } else {
+        let is_outdated = match self.saved_manifest(id, restore_of(stored.metadata_index)).await {
+            Ok(None) => false,
             // One that release 0.5.0 has rebuilt may have a lower sequence number, but then it has newer metadata: a takeover
             // changes them.
-            saved.sequence > stored.sequence
-                && saved.metadata_index >= stored.metadata_index
-                && self.still_has(id, stored).await?
+            Ok(Some((saved, _))) if saved != *stored => {
+                saved.sequence > stored.sequence
+                    && saved.metadata_index >= stored.metadata_index
+                    && self.still_has(id, stored).await?
+            }
+            // It is saved before it is replaced, and that write may have failed. A corrupt copy must not stop a healthy partition.
+            Ok(Some(_)) | Err(TierError::Corrupt(_)) => self.newer_than(id, stored).await?.is_some(),
+            Err(error) => return Err(error),
         };
         if is_outdated { Err(self.outdated(id)) } else { Ok(()) }
     }
