@@ -12,7 +12,8 @@
 //! ```
 //!
 //! This needs a quorum that works without the other replicas. In a cluster of 3 nodes that all vote, the last one is left without a
-//! quorum, treats `acks=1` as `acks=all`, and is therefore not awaited.
+//! quorum, treats `acks=1` as `acks=all`, and is therefore not awaited. To wait for it in case the others had lagged before they
+//! stopped would keep a partition offline whenever that node is lost.
 //!
 //! The replica stays eligible, so it leads if the leader returns without its disk, or in an unclean election. Nothing is stored:
 //! each active controller begins with the metadata that it finds.
