@@ -6,8 +6,8 @@
 //!
 //! Fields that release b1b18319 lacks are [appended]. That release ignores them, and they are left out while they are empty.
 
-use crate::kept::Kept;
 use crate::restore_plan::Plan;
+use crate::thinning_and_expiry::Kept;
 use bytes::Bytes;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::records::decode_records;

@@ -12,7 +12,7 @@
 //! | `driver`, `attempt` | takes backups at an interval, and reports what keeps them from completing; the steps of one |
 //! | `watcher` | lets the other brokers notice that backups have stopped |
 //! | `sign_of_life` | keeps a long backup from looking like a dead cluster |
-//! | `kept`, `tiered_holds` | which earlier backups are kept; what they need of tiered storage |
+//! | `thinning_and_expiry`, `tiered_holds` | which earlier backups are kept; what they need of tiered storage |
 //! | `unused_objects` | deletes what no backup needs |
 //! | `defaults` | the settings of the brokers that a restore keeps |
 //! | `shard_steps`, `incremental_upload` | the part of each shard: reports offsets, uploads chunks |
@@ -36,7 +36,6 @@ mod fuzz;
 mod host;
 mod incremental_upload;
 mod inquiries;
-mod kept;
 mod merge_rules;
 mod merges;
 mod messages;
@@ -46,6 +45,7 @@ mod partition_rebuild;
 mod restore_plan;
 mod shard_steps;
 mod sign_of_life;
+mod thinning_and_expiry;
 mod tiered_holds;
 mod transaction_hold;
 pub mod trash;
@@ -63,9 +63,9 @@ pub use format::{Additions, Backup, Chain, Chunk, Details, Gaps, Head, Latest, N
 pub use fuzz::{fuzz, fuzz_seeds};
 pub use host::{Local, LogFacts};
 pub use inquiries::{BackupState, Inquiry};
-pub use kept::{Kept, Point};
 pub use messages::{Call, Ends, Quiet, Report, decode, encode};
 pub use partition_rebuild::{Files, Rebuild};
 pub use restore_plan::{Nodes, Plan, incarnation_index};
 pub use shard_steps::Worker;
+pub use thinning_and_expiry::{Kept, Point};
 pub use watcher::Watcher;

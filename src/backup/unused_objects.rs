@@ -14,7 +14,7 @@
 use crate::driver::Driver;
 use crate::error::BackupError;
 use crate::format::{Chunk, Name, PACKS_FROM, SUBFOLDER_ATTEMPTS, SUBFOLDERS_FROM, subfolder_of};
-use crate::kept::Kept;
+use crate::thinning_and_expiry::Kept;
 use coreline_formats::cold::Gather;
 use coreline_formats::ids::TopicId;
 use coreline_io::Monotonic;

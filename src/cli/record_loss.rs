@@ -1,4 +1,5 @@
-//! Counts the records that a change would delete, for `topic alter`, `setting` and `apply`. `coreline_config::retention` has the rules.
+//! Counts the records that a change would delete, for `topic alter`, `setting` and `apply`.
+//! `coreline_config::changes_that_delete_records` has the rules.
 
 use crate::refusal::refusal;
 use crate::table::joined;
@@ -9,8 +10,8 @@ use coreline_client::in_words::counted;
 use coreline_client::leaders::Leaders;
 use coreline_client::{Admin, ClusterAccess, error_reason, grouped, now_ms};
 use coreline_config::Source;
+use coreline_config::changes_that_delete_records::{Changes, Cut, KEYS, Log, Sources, decides};
 use coreline_config::deletion::{PROTECTION, is_protected, protected_message};
-use coreline_config::retention::{Changes, Cut, KEYS, Log, Sources, decides};
 use coreline_connection::{Client, OffsetSpec};
 use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;

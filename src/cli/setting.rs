@@ -12,7 +12,7 @@ use coreline_client::each_node::{NodeClient, brokers};
 use coreline_client::in_words::not_found;
 use coreline_client::settings::{Kind, is_set_on_entity, show_in_effect};
 use coreline_client::{Admin, ClusterAccess, refused_with_reason};
-use coreline_config::retention::{Changes, decides};
+use coreline_config::changes_that_delete_records::{Changes, decides};
 use coreline_config::{Source, Unused, topic_key, unused_settings};
 use coreline_connection::Client;
 use coreline_formats::cold::Gather;

@@ -4,8 +4,8 @@
 pub mod backup_holds;
 pub mod controller;
 pub mod disks;
-pub mod protections;
 pub mod replication;
 pub mod settings;
 pub mod singleton_tasks;
 pub mod stalls;
+pub mod startup_refusals;

@@ -126,10 +126,10 @@ impl BrokerDefaults {
         values.gather()
     }
 
-    /// Returns the values of the broker's file that [decide](crate::retention::decides) which records are kept, each under the key
+    /// Returns the values of the broker's file that [decide](crate::changes_that_delete_records::decides) which records are kept, each under the key
     /// that takes precedence.
     pub fn retention_of_file(&self) -> BTreeMap<String, String> {
-        let deciding = SETTINGS.iter().filter(|setting| crate::retention::decides(setting.key.name));
+        let deciding = SETTINGS.iter().filter(|setting| crate::changes_that_delete_records::decides(setting.key.name));
         deciding
             .filter_map(|setting| Some((setting.key.name.to_owned(), self.find(setting, OF_FILE)?.to_owned())))
             .gather()

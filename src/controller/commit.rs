@@ -27,7 +27,7 @@ use coreline_cluster::controller::broker_sessions::Sessions;
 use coreline_cluster::controller::commands::{Context, Evaluation, PolicyCheck, SecurityCommand, delete_acls};
 use coreline_cluster::controller::credential_encryption::{self, has_credentials};
 use coreline_cluster::controller::elections::ElectionSettings;
-use coreline_cluster::controller::log_comparison::Comparison;
+use coreline_cluster::controller::longest_log_and_unclean_elections::Comparison;
 use coreline_cluster::controller::node_messages::encode_outcomes;
 use coreline_cluster::controller::raft_node::{RaftNode, VoterChange, VoterChangeError};
 use coreline_cluster::controller::records::encode_records;

@@ -8,7 +8,7 @@ use coreline_cluster::controller::Command;
 use coreline_cluster::controller::credential_encryption::{Census, dissenters};
 use coreline_cluster::controller::format::{FIRST_USERS, METADATA_DIRECTORY};
 use coreline_cluster::controller::raft_node::RaftNode;
-use coreline_cluster::protections::Encryption;
+use coreline_cluster::startup_refusals::Encryption;
 use coreline_io::IoErrorKind;
 use coreline_security::keyring::KeyId;
 use std::time::Duration;

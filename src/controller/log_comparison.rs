@@ -1,11 +1,11 @@
-//! Drives the [comparison of logs](coreline_cluster::controller::log_comparison) on the active controller: keeps the reports of
+//! Drives the [comparison of logs](coreline_cluster::controller::longest_log_and_unclean_elections) on the active controller: keeps the reports of
 //! candidates, and elects when the wait for absent ones is over.
 
 use super::brokers::Brokers;
 use super::command_queue::{CommandQueue, Waiting, Work};
 use super::node::Node;
 use coreline_cluster::controller::elections::ElectionSettings;
-use coreline_cluster::controller::log_comparison::{Choice, Comparison, LogReports};
+use coreline_cluster::controller::longest_log_and_unclean_elections::{Choice, Comparison, LogReports};
 use coreline_cluster::controller::partition_names::in_words;
 use coreline_cluster::controller::raft_node::RaftNode;
 use coreline_cluster::controller::{ClusterImage, Command};

@@ -166,7 +166,7 @@ impl Node {
             return Settings::new();
         }
         let mut defaults = policy::defaults(&self.config, dynamic_values(image, self.node_id()));
-        defaults.extend(coreline_config::retention::defaults_of_file(&self.config));
+        defaults.extend(coreline_config::changes_that_delete_records::defaults_of_file(&self.config));
         defaults
     }
 

@@ -1,8 +1,9 @@
 //! The fuzz target for what a source sends. An input is the low byte of the key of an API, a version, and then a response.
 
 use super::copied_acls_and_quotas::Copies;
+use super::copied_topic_settings::Settings;
 use super::next_offset_and_batches::{Cursor, LocalEnd, check_witness};
-use super::source_response_parsing::{Cluster, Settings, read_acls, read_quotas};
+use super::source_response_parsing::{Cluster, read_acls, read_quotas};
 use super::verify::checked_headers;
 use bytes::{BufMut, Bytes, BytesMut};
 use coreline_formats::ids::{LeaderEpoch, Offset};

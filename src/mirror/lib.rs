@@ -11,7 +11,8 @@
 //! | `fetch_session` | incremental Fetch requests to one broker of the source |
 //! | `lag` | how old the records are that a failure of the source would lose |
 //! | `fetch_size_and_throttle` | the size of fetches, and the shares of the throttle |
-//! | `source_response_parsing` | the topics, settings, ACLs and quotas in a source's responses |
+//! | `source_response_parsing` | the topics, ACLs and quotas in a source's responses |
+//! | `copied_topic_settings` | which settings of a topic follow the source |
 //! | `states` | whether a topic, group, ACL or quota follows its source, has moved, or is excluded |
 //! | `topic_selection` | which topics to create, update or stop |
 //! | `copied_acls_and_quotas` | which ACLs and quotas of a source came from this cluster |
@@ -32,6 +33,7 @@ mod access;
 mod acl_lockout;
 mod application;
 mod copied_acls_and_quotas;
+pub mod copied_topic_settings;
 pub mod driver;
 mod fetch_session;
 mod fetch_size_and_throttle;

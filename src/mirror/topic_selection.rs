@@ -1,7 +1,8 @@
 //! Compares the topics of a source with those of its mirror: which to create, to update, or to stop.
 
+use super::copied_topic_settings::Settings;
 use super::first_few;
-use super::source_response_parsing::{Cluster, Settings, Topic, allows};
+use super::source_response_parsing::{Cluster, Topic, allows};
 use coreline_cluster::controller::commands::SourceTopic;
 use coreline_cluster::controller::mirrors::schemas::{local_logs, may_continue, own_log};
 use coreline_cluster::controller::mirrors::{Link, TopicState};

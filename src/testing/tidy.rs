@@ -77,7 +77,7 @@ const EDGES_WITHOUT_IO: &[(&str, Edges)] = &[
         "cluster/",
         &[
             ("disks", &[]),
-            ("protections", &["controller", "settings"]),
+            ("startup_refusals", &["controller", "settings"]),
             ("settings", &["controller"]),
             ("singleton_tasks", &["controller"]),
             ("stalls", &[]),

@@ -10,8 +10,8 @@ use super::error::{ServerError, data_dir_error};
 use super::node::Node;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::node_messages::QuorumCall;
-use coreline_cluster::protections::{self, Protections, RETENTION_FILE};
 use coreline_cluster::settings::dynamic_values;
+use coreline_cluster::startup_refusals::{self, Protections, RETENTION_FILE};
 use coreline_config::shared_defaults::{self, Admitted, BrokerDefaults, COPY, FILE};
 use coreline_config::{AUTHORIZER_KEY, BrokerConfig, Endpoint};
 use coreline_controller::Controller;
@@ -191,18 +191,18 @@ pub(super) async fn check_retention(
     image: &ClusterImage,
 ) -> Result<(), ServerError> {
     let note = match rt.read_file(&config.data_dir.join(RETENTION_FILE)).await {
-        Ok(note) if note[..] == *protections::retention_note(config).as_bytes() => return Ok(()),
+        Ok(note) if note[..] == *startup_refusals::retention_note(config).as_bytes() => return Ok(()),
         Err(error) if error.kind == IoErrorKind::NotFound => None,
         // One that cannot be read counts as corrupt.
         note => Some(note.unwrap_or_default()),
     };
-    protections::check_retention(image, config, note.as_deref()).map_err(ServerError::configuration)?;
+    startup_refusals::check_retention(image, config, note.as_deref()).map_err(ServerError::configuration)?;
     note_retention(rt, config).await;
     Ok(())
 }
 
 async fn note_retention(rt: &Runtime, config: &BrokerConfig) {
-    let note = protections::retention_note(config);
+    let note = startup_refusals::retention_note(config);
     // A broker must start on a full disk, so that space can be freed.
     if let Err(error) = rt.write_file_atomic(&config.data_dir.join(RETENTION_FILE), note.as_bytes()).await {
         tracing::warn!("failed to note the defaults for retention; will retry at the next startup: {error}");

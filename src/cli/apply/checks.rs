@@ -8,7 +8,7 @@ use coreline_client::topic_changes::Mode;
 use coreline_client::users::random_salt;
 use coreline_client::{Admin, call_coreline};
 use coreline_config::Source;
-use coreline_config::retention::{Changes, Cut, decides};
+use coreline_config::changes_that_delete_records::{Changes, Cut, decides};
 use coreline_connection::{Client, ConnectOptions};
 use coreline_desired_state::access::{Rights, User, dormant_denial};
 use coreline_desired_state::plan::{Edits, Plan};

@@ -9,7 +9,7 @@ use coreline_desired_state::state::{File, Item, Problem};
 use coreline_formats::Error;
 use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
-use coreline_mirror::source_response_parsing::follows_source;
+use coreline_mirror::copied_topic_settings::follows_source;
 use std::collections::BTreeMap;
 
 /// Returns a problem for each mirrored topic whose partitions or copied settings a plan changes.

@@ -12,7 +12,7 @@ use coreline_client::quotas::{CLIENT_ID, IP, QuotaChange, USER};
 use coreline_client::settings::{Alteration, Kind};
 use coreline_client::topic_changes::{Mode, NewPartitions, NewTopic};
 use coreline_client::{Admin, error_reason, grouped};
-use coreline_config::retention::decides;
+use coreline_config::changes_that_delete_records::decides;
 use coreline_connection::Client;
 use coreline_desired_state::plan::{Edits, Plan};
 use coreline_desired_state::state::{File, Item, Problem, Topic};

@@ -16,11 +16,11 @@ use coreline_client::{Admin, ClusterAccess, check_code, error_reason, mirrors};
 use coreline_cluster::controller::meta_properties::MetaProperties;
 use coreline_cluster::controller::raft_log::has_log;
 use coreline_cluster::controller::required_levels::{self, Blocker, RELEASE};
-use coreline_cluster::protections::{
+use coreline_cluster::startup_refusals::{
     Encryption, Protections, RETENTION_FILE, TopicSettings, retention_note, topic_settings,
 };
 use coreline_config::shared_defaults::BrokerDefaults;
-use coreline_config::{BrokerConfig, DynamicValues, Source, deletion, retention, tiering};
+use coreline_config::{BrokerConfig, DynamicValues, Source, changes_that_delete_records, deletion, tiering};
 use coreline_connection::Client;
 use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
@@ -138,7 +138,7 @@ impl ClusterFacts {
         let stored = stored.filter_map(|one| Some((one.name.to_string(), one.value?.to_string()))).gather();
         let cluster = client.metadata(None)?;
         let (all, mut of_topics) = (Vec::from_iter(cluster.topics.keys().map(String::as_str)), BTreeMap::new());
-        let keys = Vec::from_iter(retention::KEYS.into_iter().chain([deletion::PROTECTION]));
+        let keys = Vec::from_iter(changes_that_delete_records::KEYS.into_iter().chain([deletion::PROTECTION]));
         for some in all.chunks(TOPICS_PER_REQUEST) {
             for result in describe(&mut client, Kind::Topic, some, Some(keys.as_slice()))? {
                 of_topics.insert(

@@ -5,7 +5,7 @@
 
 use super::changes::named;
 use super::cluster_facts::ClusterFacts;
-use coreline_cluster::protections::{TopicSettings, check_retention_of, retention_note};
+use coreline_cluster::startup_refusals::{TopicSettings, check_retention_of, retention_note};
 use coreline_config::BrokerConfig;
 use coreline_formats::{Error, failure};
 use std::iter::once;
@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn every_default_that_decides_has_a_value_that_keeps_all() {
-        let defaults = coreline_config::retention::defaults_of_file(&config(""));
+        let defaults = coreline_config::changes_that_delete_records::defaults_of_file(&config(""));
         assert!(defaults.keys().all(|key| KEEP_ALL.iter().any(|(known, _)| key == known)), "{defaults:?}");
     }
 

@@ -7,7 +7,7 @@ use crate::client_security::ConfigArgs;
 use crate::kerberos_environment;
 use coreline_client::now_ms;
 use coreline_cluster::controller::required_levels::RELEASE;
-use coreline_cluster::protections::check_without_store;
+use coreline_cluster::startup_refusals::check_without_store;
 use coreline_config::BrokerConfig;
 use coreline_config::shared_defaults;
 use coreline_formats::Error;

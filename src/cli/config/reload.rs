@@ -3,7 +3,7 @@
 use crate::log::data_dir::{topics, write_file};
 use crate::start::StartArgs;
 use crate::table::joined;
-use coreline_cluster::protections::{RETENTION_FILE, check_retention, retention_note};
+use coreline_cluster::startup_refusals::{RETENTION_FILE, check_retention, retention_note};
 use coreline_config::{BrokerConfig, Reloaded};
 use coreline_formats::Error;
 use coreline_shards::signals;

@@ -6,7 +6,7 @@ use crate::refusal::refusal;
 use coreline_client::ClusterAccess;
 use coreline_client::trash::lack_of_room;
 use coreline_config::Source;
-use coreline_config::retention::Changes;
+use coreline_config::changes_that_delete_records::Changes;
 use coreline_connection::Client;
 use coreline_desired_state::state::{is_internal, is_of_brokers};
 use coreline_formats::Error;

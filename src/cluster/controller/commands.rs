@@ -95,7 +95,7 @@ use super::feature_updates::{FeatureUpdate, update_features};
 use super::features::SupportedLevels;
 use super::image::{ClusterImage, Member, TopicImage};
 use super::leader_racks::LeaderRacks;
-use super::log_comparison::{Comparison, LogReport};
+use super::longest_log_and_unclean_elections::{Comparison, LogReport};
 use super::records::MetadataRecord;
 use super::voters::Voter;
 use crate::stalls::Standing;

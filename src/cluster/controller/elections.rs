@@ -31,7 +31,7 @@
 //! ```
 //!
 //! Both examples leave out a step. Where several replicas may lead and none that is in sync can, the partition has
-//! [`NO_LEADER`] until the controller has [compared their logs](super::log_comparison). It also has none while only
+//! [`NO_LEADER`] until the controller has [compared their logs](super::longest_log_and_unclean_elections). It also has none while only
 //! incomplete replicas run, if there are several or the topic allows unclean elections, so that such an election loses least.
 
 pub(crate) use super::leaders_to_replace::successor_with_room;

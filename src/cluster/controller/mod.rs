@@ -14,7 +14,7 @@
 //! | `leader_racks` | the order in which replicas lead |
 //! | `leaders_to_replace` | working leaders that should hand over |
 //! | `preferred_leader_return` | when leadership returns to preferred leaders |
-//! | `log_comparison`, `unwatched_leaders`, `unclean_election_history` | which of the restarted replicas leads; which committed records may be removed |
+//! | `longest_log_and_unclean_elections`, `unwatched_leaders`, `unclean_election_history` | which of the restarted replicas leads; which committed records may be removed |
 //! | `min_insync_replicas` | whether the in-sync replicas are enough, in number and in racks |
 //! | `default_replicas` | the replication factor and `min.insync.replicas` where nothing sets them |
 //! | `rack_settings` | what a topic's settings say about racks |
@@ -66,7 +66,7 @@ pub mod image;
 pub mod image_queue;
 pub mod leader_racks;
 mod leaders_to_replace;
-pub mod log_comparison;
+pub mod longest_log_and_unclean_elections;
 pub mod meta_properties;
 pub mod metadata_lag;
 mod min_insync_replicas;

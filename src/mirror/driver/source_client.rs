@@ -4,8 +4,9 @@ mod missing_apis;
 
 use super::source_error::{check, is_unsupported};
 use crate::access;
+use crate::copied_topic_settings::Settings;
 use crate::fetch_session::Key;
-use crate::source_response_parsing::{Cluster, Settings, cluster_id_of, read_acls, read_quotas};
+use crate::source_response_parsing::{Cluster, cluster_id_of, read_acls, read_quotas};
 use crate::topic_selection::LOCAL_RETENTION;
 use coreline_cluster::controller::commands::SourceSecurity;
 use coreline_cluster::controller::mirrors::{Extras, Link, SourceAccess};

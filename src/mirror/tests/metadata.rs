@@ -1,6 +1,7 @@
 //! Commands about mirrors, and what brokers derive from a source's metadata.
 
-use crate::source_response_parsing::{Cluster, Leader, Settings, Topic};
+use crate::copied_topic_settings::Settings;
+use crate::source_response_parsing::{Cluster, Leader, Topic};
 use crate::topic_selection::{CREATED_AGAIN, Selection, Surveyor, is_purged_by_streams};
 use coreline_cluster::controller::commands::{
     MirrorCommand, MorePartitions, ReversedTopic, RewindStep, SourceTopic, TopicRef,

@@ -12,9 +12,9 @@ mod keeping_up;
 mod states;
 
 use super::common::{FetchSettings, LeaderCore, spawn};
+use super::follower_missed_tombstones::CheckedLogs;
 use super::full_disk_leaves_isr::FullDiskReplicas;
 use super::guarded_truncation::{TruncationGuard, follow_log_start};
-use super::removed_tombstones::CheckedLogs;
 use super::stuck_followers::{self, StuckFollowers, next_step_here};
 use super::throttles::Throttles;
 use crate::Shard;

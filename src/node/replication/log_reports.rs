@@ -1,10 +1,10 @@
-//! Reports the logs of this shard to the active controller, where it [compares logs](coreline_cluster::controller::log_comparison):
+//! Reports the logs of this shard to the active controller, where it [compares logs](coreline_cluster::controller::longest_log_and_unclean_elections):
 //! in partitions that have no leader, and of which this broker is a replica outside the ISR. No other log is loaded for this.
 
 use super::common::{CHANGES_MAX, own_partitions};
 use crate::Shard;
 use coreline_cluster::controller::elections::NO_LEADER;
-use coreline_cluster::controller::log_comparison::{LogReport, NEVER_IN_SYNC, ReportedLog};
+use coreline_cluster::controller::longest_log_and_unclean_elections::{LogReport, NEVER_IN_SYNC, ReportedLog};
 use coreline_cluster::controller::{ClusterImage, Command, PartitionImage};
 use coreline_formats::ids::{BrokerId, LeaderEpoch, PartitionId};
 use futures_util::future::select;

@@ -15,7 +15,7 @@
 //! | `full_disk_leaves_isr` | `FullDiskReplicas` | leaves the in-sync replicas while the disk has no room |
 //! | `epoch_renewals` | `EpochRenewals` | new leader epochs, after a full disk has rejected batches that followers may have |
 //! | `guarded_truncation`, `log_reports` | `TruncationGuard`, `LogReporter` | keep a leader that has lost records from deleting those of other replicas |
-//! | `removed_tombstones` | `CheckedLogs` | followers that have missed tombstones or markers begin again |
+//! | `follower_missed_tombstones` | `CheckedLogs` | followers that have missed tombstones or markers begin again |
 //! | `stuck_followers` | `StuckFollowers` | reports followers that do not advance, as jobs |
 //! | `corrupt_replica_repair` | `Repairs` | partitions whose files are damaged here |
 //! | `leading` | `Leader` | partitions that this broker leads: high watermarks, in-sync replicas, stalled followers |
@@ -27,12 +27,12 @@
 mod common;
 mod corrupt_replica_repair;
 mod epoch_renewals;
+mod follower_missed_tombstones;
 mod following;
 mod full_disk_leaves_isr;
 mod guarded_truncation;
 mod leading;
 mod log_reports;
-mod removed_tombstones;
 mod replicas_on_failed_disks;
 mod serve_follower_fetches;
 mod sessions;

@@ -1,8 +1,8 @@
 //! Answers the followers of partitions that this shard owns and leads.
 
 use super::common::{FetchSettings, is_in_sync};
+use super::follower_missed_tombstones::tell_removed_end;
 use super::leading::Leader;
-use super::removed_tombstones::tell_removed_end;
 use super::sessions::{FollowerSession, Sessions};
 use super::throttles::{ASKED_EVERY, Throttles};
 use crate::Shard;

@@ -10,7 +10,7 @@
 //! | `mirror_rewind` | sets aside and removes the end of a leader's log when a mirror is reversed |
 //! | `log_start` | moves the start of a follower's log; logs that are reset |
 //! | `earlier_producers` | producers whose batches were deleted before a replica began |
-//! | `removed_tombstones` | empties a follower that has missed tombstones or markers which its leader has removed |
+//! | `follower_missed_tombstones` | empties a follower that has missed tombstones or markers which its leader has removed |
 //! | `corrupt_replica_replacement` | sets corrupt files aside, so that a follower fetches everything again |
 //! | `corruption_found_by_reads` | finds corruption of logs in use, after a read has failed |
 //! | `skip_to_uploaded_end` | lets a leader that has lost records continue after those in the object store |
@@ -19,10 +19,10 @@ mod corrupt_replica_replacement;
 mod corruption_found_by_reads;
 mod earlier_producers;
 mod follower_append;
+mod follower_missed_tombstones;
 mod follower_truncation;
 mod log_start;
 mod mirror_rewind;
-mod removed_tombstones;
 mod set_aside;
 mod skip_to_uploaded_end;
 

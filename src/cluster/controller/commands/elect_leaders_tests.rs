@@ -5,7 +5,7 @@ use super::*;
 use crate::controller::commands::{Command, ConfigChange, Evaluation, IsrChange, Reassignment, ResourceRef, evaluate};
 use crate::controller::elections::{NO_LEADER, displaced, without_room};
 use crate::controller::image::Member;
-use crate::controller::log_comparison::{Comparison, LogReports};
+use crate::controller::longest_log_and_unclean_elections::{Comparison, LogReports};
 use crate::stalls::Standing;
 use coreline_config::AlterOperation;
 use coreline_formats::ids::{LeaderEpoch, Offset};

@@ -1,4 +1,4 @@
-//! Elects the leaders that a [comparison of logs](crate::controller::log_comparison) has chosen.
+//! Elects the leaders that a [comparison of logs](crate::controller::longest_log_and_unclean_elections) has chosen.
 
 use super::elect_leaders::ChangedPartitions;
 use super::{Context, Evaluated, Outcome};

@@ -39,7 +39,8 @@ pub(super) fn shape_of(topic: &TopicImage) -> Shape<'_> {
 }
 
 impl PolicyCheck {
-    /// Prepares the check. `defaults` are those of [`policy::defaults`] and of [`coreline_config::retention::defaults_of_file`].
+    /// Prepares the check. `defaults` are those of [`policy::defaults`] and of
+    /// [`coreline_config::changes_that_delete_records::defaults_of_file`].
     pub fn new(defaults: Settings) -> Self {
         Self { defaults, ..Self::default() }
     }

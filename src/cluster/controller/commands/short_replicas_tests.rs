@@ -5,7 +5,7 @@ use super::*;
 use crate::controller::commands::RefusedTruncation;
 use crate::controller::feature_updates::{FeatureUpdate, UpgradeType};
 use crate::controller::features::{FORMAT_VERSION, REPLICATION_VERSION, SupportedLevels};
-use crate::controller::log_comparison::{LOADING_MAX, LogReport, ReportedLog};
+use crate::controller::longest_log_and_unclean_elections::{LOADING_MAX, LogReport, ReportedLog};
 use crate::controller::voters::Voter;
 
 const FIRST: PartitionId = PartitionId { topic: TOPIC, index: PartitionIndex(0) };

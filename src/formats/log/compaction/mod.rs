@@ -21,19 +21,19 @@
 //! | `dirtiest_log` | when a log is dirty enough, which part of it can be cleaned, which log is first |
 //! | `segment_groups` | which segments are joined into one |
 //! | `offset_map` | key → last offset, in fixed memory |
-//! | `kept_records` | which records stay, and how long tombstones do |
+//! | `kept_records_and_tombstone_expiry` | which records stay, and how long tombstones do |
 //! | `batch_cleaner` | reads a batch and writes it with the records that stay |
 //! | `transactions` | which batches are aborted, which markers can be removed |
 //! | `checkpoint` | the file that records how far a log is compacted, and how far tombstones have expired |
-//! | `removed_tombstones` | whether a follower has missed tombstones or markers that have expired on its leader |
+//! | `follower_missed_tombstones` | whether a follower has missed tombstones or markers that have expired on its leader |
 //! | `swap` | the file that records which segments a cleaned segment replaces |
 
 mod batch_cleaner;
 mod checkpoint;
 mod dirtiest_log;
-mod kept_records;
+mod follower_missed_tombstones;
+mod kept_records_and_tombstone_expiry;
 mod offset_map;
-mod removed_tombstones;
 mod segment_groups;
 mod swap;
 mod transactions;
@@ -41,9 +41,9 @@ mod transactions;
 pub use batch_cleaner::{BatchCleaner, Cleaned, Counts, KeyReader, KeyStep, Step};
 pub use checkpoint::CleanerCheckpoint;
 pub use dirtiest_log::{Assessment, CleaningRules, LogView, SegmentView, assess, choose};
-pub use kept_records::Retention;
+pub use follower_missed_tombstones::FollowerLog;
+pub use kept_records_and_tombstone_expiry::Retention;
 pub use offset_map::{ENTRY_BYTES, OffsetMap};
-pub use removed_tombstones::FollowerLog;
 pub use segment_groups::group;
 pub use swap::Swap;
 pub use transactions::Transactions;

@@ -8,8 +8,8 @@
 
 use crate::controller::ClusterImage;
 use crate::settings::{cluster_values, dynamic_values};
+use coreline_config::changes_that_delete_records::{Sources, defaults_of_file};
 use coreline_config::deletion::{is_protected, protected_message};
-use coreline_config::retention::{Sources, defaults_of_file};
 use coreline_config::tiering::{URL, is_enabled};
 use coreline_config::{AUTHORIZER_KEY, BrokerConfig, DynamicValues, Source, backup};
 use coreline_formats::cold::Gather;
