@@ -1,7 +1,7 @@
 //! Selects the cores for the shards: shard `i` runs on the `i`-th core of [`CoreSelection::resolve`].
 
 use crate::Topology;
-use crate::quota::Quota;
+use crate::cpu_quota::Quota;
 use core_affinity::CoreId;
 use std::collections::BTreeSet;
 use std::str::FromStr;

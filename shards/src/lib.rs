@@ -15,11 +15,11 @@
 pub mod activity;
 mod context;
 mod cores;
+mod cpu_quota;
 mod credits;
 mod handoff;
 pub mod mesh;
 mod panics;
-mod quota;
 mod shutdown;
 pub mod signals;
 #[cfg(feature = "sim")]

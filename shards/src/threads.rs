@@ -5,11 +5,11 @@
 
 use crate::context::{Running, ShardContext, run_main};
 use crate::cores::inherited_cores;
+use crate::cpu_quota::Quota;
 use crate::mesh::link::{LinkReceiver, LinkSender, between_all};
 use crate::mesh::ring::{RingReceiver, RingSender, ring};
 use crate::mesh::{Delivery, MeshProtocol, Packet, RING_CAPACITY};
 use crate::panics::AbortOnPanic;
-use crate::quota::Quota;
 use crate::shutdown::{Latch, Shutdown, ShutdownHandle};
 use crate::{CoreError, CoreSelection, ShardId, mesh, signals};
 use core_affinity::CoreId;

@@ -45,7 +45,7 @@ pub trait Cluster {
     fn image(&self) -> Arc<ClusterImage>;
     /// Returns true if this shard should take the backups.
     fn drives(&self) -> bool;
-    /// Returns the effective [defaults](crate::defaults) of this broker.
+    /// Returns the effective [defaults](crate::backed_up_broker_settings) of this broker.
     fn defaults(&self, image: &ClusterImage) -> BTreeMap<String, String>;
     /// Checks that the object store belongs to this cluster.
     fn check_store(&self) -> LocalBoxFuture<'_, Result<(), Error>>;

@@ -240,7 +240,7 @@ pub struct Details {
     pub split: Option<String>,
     /// Partitions whose first records were deleted between the cut and their upload, each with the number of those offsets.
     pub purged: BTreeMap<PartitionId, i64>,
-    /// The effective [defaults](crate::defaults) of the broker that took the backup.
+    /// The effective [defaults](crate::backed_up_broker_settings) of the broker that took the backup.
     pub defaults: BTreeMap<String, String>,
 }
 

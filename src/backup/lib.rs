@@ -10,11 +10,11 @@
 //! | `messages` | what the driver asks of the shards of all brokers |
 //! | `consistent_cut` | finds a cut that splits no transaction |
 //! | `driver`, `attempt` | takes backups at an interval, and reports what keeps them from completing; the steps of one |
-//! | `watcher` | lets the other brokers notice that backups have stopped |
+//! | `overdue_backup_warning` | lets the other brokers notice that backups have stopped |
 //! | `sign_of_life` | keeps a long backup from looking like a dead cluster |
 //! | `thinning_and_expiry`, `tiered_holds` | which earlier backups are kept; what they need of tiered storage |
 //! | `unused_objects` | deletes what no backup needs |
-//! | `defaults` | the settings of the brokers that a restore keeps |
+//! | `backed_up_broker_settings` | the settings of the brokers that a restore keeps |
 //! | `shard_steps`, `incremental_upload` | the part of each shard: reports offsets, uploads chunks |
 //! | `packs`, `merge_rules`, `merges` | objects that the small chunks of a shard share; when chunks are merged, and how |
 //! | `parallel_reads` | downloads many chunks with few requests |
@@ -26,9 +26,9 @@
 
 mod archive;
 mod attempt;
+pub mod backed_up_broker_settings;
 mod committed_offset_clamping;
 mod consistent_cut;
-pub mod defaults;
 mod driver;
 mod error;
 mod format;
@@ -39,6 +39,7 @@ mod inquiries;
 mod merge_rules;
 mod merges;
 mod messages;
+mod overdue_backup_warning;
 mod packs;
 mod parallel_reads;
 mod partition_rebuild;
@@ -50,7 +51,6 @@ mod tiered_holds;
 mod transaction_hold;
 pub mod trash;
 mod unused_objects;
-mod watcher;
 
 #[cfg(test)]
 mod tests;
@@ -64,8 +64,8 @@ pub use fuzz::{fuzz, fuzz_seeds};
 pub use host::{Local, LogFacts};
 pub use inquiries::{BackupState, Inquiry};
 pub use messages::{Call, Ends, Quiet, Report, decode, encode};
+pub use overdue_backup_warning::Watcher;
 pub use partition_rebuild::{Files, Rebuild};
 pub use restore_plan::{Nodes, Plan, incarnation_index};
 pub use shard_steps::Worker;
 pub use thinning_and_expiry::{Kept, Point};
-pub use watcher::Watcher;

@@ -2,7 +2,7 @@
 //!
 //! [`LogStore`] is a facade over parts that own their data. A part holds handles only to parts that come earlier in this table, so
 //! calls go one way. Where a lower part needs work from a higher one, it adds to a queue (`flush_queue`, `cleaner_queue`,
-//! `corrupt_replicas`) or sends a notification (`lifecycle`). The parts share layer 1 through `Common`, and
+//! `corrupt_replicas`) or sends a notification (`state_and_write_failures`). The parts share layer 1 through `Common`, and
 //! those from layer 5 on share layers 2 to 4 through `Storage`. `api/open.rs` builds the parts.
 //!
 //! | layer | module | main types | purpose |
@@ -13,7 +13,7 @@
 //! | 1 | `partition` | `Partitions`, `Log`, `Turns` | the state of each log in memory; no I/O |
 //! | 1 | `producer_lifetime` | | when producers expire whose batches are replayed or copied |
 //! | 1 | `read_budget` | `ReadBudget` | shares the disk between commits and bulk reads |
-//! | 1 | `lifecycle` | `Lifecycle` | open, closing or stopped; failed writes and a full disk |
+//! | 1 | `state_and_write_failures` | `Lifecycle` | open, closing or stopped; failed writes and a full disk |
 //! | 1 | `common` | `Common` | one handle to this layer |
 //! | 2 | `disk_reserve` | `Reserve` | disk space for deletions on a full disk |
 //! | 2 | `failing_partitions` | `FailingPartitions` | partitions on which compaction, retention or readers are stuck |
@@ -24,10 +24,10 @@
 //! | 2 | `checkpoints` | `HighWatermarks`, `SegmentLists`, `StateCheckpoints` | what the next startup is told about partitions |
 //! | 3 | `files` | `PartitionFiles`, `WriteGuard`, `Directories` | all access to the files of partitions |
 //! | 3 | `flush_queue` | `FlushScheduler` | partitions that wait for a flush; the pace of flushes |
-//! | 3 | `free_space` | `FreeSpace` | refuses records before the disk is full |
+//! | 3 | `full_disk_write_refusals` | `FreeSpace` | refuses records before the disk is full |
 //! | 3 | `segment_locks` | `SegmentLocks` | one writer of a partition's segments at a time |
 //! | 4 | `indexes` | `Indexes` | reads, verifies and rebuilds indexes |
-//! | 4 | `removals` | `Removals` | removes the files of deleted segments |
+//! | 4 | `delayed_file_deletion` | `Removals` | removes the files of deleted segments |
 //! | 4 | `segments` | `SegmentWriter` | writes batches to segments; seals segments |
 //! | 4 | `storage` | `Storage` | one handle to layers 2 to 4 |
 //! | 5 | `commit` | `Committer` | group commits and direct writes |
@@ -56,6 +56,7 @@ mod common;
 mod compaction;
 mod corrupt_replicas;
 mod counters;
+mod delayed_file_deletion;
 mod deletion;
 mod disk_reserve;
 mod failing_partitions;
@@ -64,18 +65,16 @@ mod files;
 mod flush_queue;
 mod flusher;
 mod frame_reader;
-mod free_space;
+mod full_disk_write_refusals;
 mod hand_over;
 mod indexes;
 mod journal;
-mod lifecycle;
 mod partition;
 mod partition_load;
 mod producer_lifetime;
 mod read_budget;
 mod reads;
 mod recovery;
-mod removals;
 mod replicas;
 mod request_queue;
 mod retention;
@@ -83,6 +82,7 @@ mod segment_locks;
 mod segments;
 mod shared;
 mod shutdown;
+mod state_and_write_failures;
 mod storage;
 mod truncation;
 mod types;

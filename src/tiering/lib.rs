@@ -23,7 +23,7 @@
 //! | `manifest`, `object_format`, `encoding` | the formats, and the decisions that need no I/O |
 //! | `bucket` | the layout of keys; reads and writes of those formats |
 //! | `request_timeouts_and_quotas` | timeouts and counters of requests; quotas |
-//! | `owner`, `ownership_check`, `witnesses` | which incarnation of the cluster owns the store, and how a broker makes sure of that |
+//! | `owner`, `ownership_check`, `same_bucket_check` | which incarnation of the cluster owns the store, and how a broker makes sure of that |
 //! | `shard`, `host` | [`Tiers`], the state of one shard; its interface to the local logs and the metadata |
 //! | `manifest_loading`, `manifest_rebuild` | adapt the stored manifest to the leader's log; rebuild it from the objects |
 //! | `outdated_manifests` | recognises an old version of a manifest, so that nothing newer is deleted for it |
@@ -31,7 +31,7 @@
 //! | `saved_start` | keeps the log start offset for a rebuild |
 //! | `manifest_writer` | the work of one pass; fencing, and writes of the manifest |
 //! | `retention` | which remote and local records are deleted |
-//! | `held_records`, `export` | hold deleted records for kept backups; copy those of one backup to another store |
+//! | `records_held_for_backups`, `export` | hold deleted records for kept backups; copy those of one backup to another store |
 //! | `upload` | which records are uploaded, and when |
 //! | `cache`, `remote_reads` | downloads in bounded memory; reads and searches |
 //! | `turns` | divides the work of uploads and downloads on the shard, so that producers go first |
@@ -51,7 +51,6 @@ mod deleted_topics;
 mod encoding;
 mod export;
 mod fuzz;
-mod held_records;
 mod host;
 mod lost_offsets;
 mod manifest;
@@ -65,10 +64,12 @@ mod orphaned_objects;
 mod outdated_manifests;
 mod owner;
 mod ownership_check;
+mod records_held_for_backups;
 pub mod rehearsal;
 mod remote_reads;
 mod request_timeouts_and_quotas;
 mod retention;
+mod same_bucket_check;
 mod saved_start;
 mod set_aside;
 mod shard;
@@ -76,7 +77,6 @@ pub mod turns;
 mod upload;
 mod verify;
 mod whole_object_reads;
-mod witnesses;
 
 #[cfg(test)]
 mod tests;

@@ -6,7 +6,7 @@
 //! ```
 
 use crate::encoding::{Fields, Malformed, put_list, seal, unseal};
-use crate::held_records::{GivenUp, Held};
+use crate::records_held_for_backups::{GivenUp, Held};
 use bytes::{BufMut, Bytes};
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::leader_epochs::LeaderEpochs;

@@ -16,10 +16,10 @@
 //! The generation counts, in the cluster metadata, how often tiered storage was disabled for the topic.
 
 use crate::TierError;
-use crate::held_records::GivenUp;
 use crate::host::Leadership;
 use crate::manifest::Manifest;
 use crate::ownership_check::Standing;
+use crate::records_held_for_backups::GivenUp;
 use crate::shard::{Led, Tiers};
 use coreline_cluster::controller::object_store::restore_of;
 use coreline_formats::ids::Offset;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use coreline_audit::{Action, Changes, Status, Verb};
 use coreline_backup::{
     Archive, BackupState, Call, Cluster, Driver, Ends, Inquiry, Local, LogFacts, Quiet, Report, Schedule, Watcher,
-    Worker, decode, defaults, encode,
+    Worker, backed_up_broker_settings, decode, encode,
 };
 use coreline_cluster::backup_holds::Holds;
 use coreline_cluster::controller::ClusterImage;
@@ -311,8 +311,8 @@ impl Cluster for Brokers {
         is_last(&self.shard) && runner(&self.image()) == Some(self.shard.node_id())
     }
 
-    fn defaults(&self, image: &ClusterImage) -> defaults::Defaults {
-        defaults::recorded(&self.shard.config, image)
+    fn defaults(&self, image: &ClusterImage) -> backed_up_broker_settings::Defaults {
+        backed_up_broker_settings::recorded(&self.shard.config, image)
     }
 
     fn check_store(&self) -> LocalBoxFuture<'_, Result<(), Error>> {

@@ -1,7 +1,7 @@
 //! The settings of the old cluster that the metadata cannot hold, and that the file of a restored node lacks.
 
 use super::Restore;
-use coreline_backup::defaults::{self, Defaults};
+use coreline_backup::backed_up_broker_settings::{self, Defaults};
 use coreline_cluster::controller::format::NewFile;
 use coreline_config::{AUTHORIZER_KEY, BrokerConfig, broker_key, shared_defaults};
 use coreline_formats::cold::Gather;
@@ -12,7 +12,7 @@ const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
 /// Returns those settings with their old values.
 pub(super) fn lacking(restore: &Restore, config: &BrokerConfig) -> Defaults {
     let details = restore.backup.details.iter();
-    let all = details.flat_map(|details| defaults::lacking(&details.defaults, config, &restore.new));
+    let all = details.flat_map(|details| backed_up_broker_settings::lacking(&details.defaults, config, &restore.new));
     all.filter(|(name, _)| broker_key(name).is_ok_and(|key| !key.dynamic)).gather()
 }
 

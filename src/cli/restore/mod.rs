@@ -28,7 +28,7 @@ use crate::refusal::refusal;
 use crate::terminal::note;
 use crate::tier::StoreSettings;
 pub(crate) use backup_selection::{Choice, NO_BACKUP, Selection, expired_before, parse_point, when};
-use coreline_backup::{Archive, Backup, Head, Nodes, Plan, defaults, incarnation_index, trash};
+use coreline_backup::{Archive, Backup, Head, Nodes, Plan, backed_up_broker_settings, incarnation_index, trash};
 use coreline_client::in_words::printable;
 use coreline_client::now_ms;
 use coreline_cluster::controller::ClusterImage;
@@ -225,13 +225,13 @@ impl Restore {
                 (head.latest, head.additions.is_point_in_time) = (Some(choice.latest), choice.is_point_in_time);
                 if let Some(details) = &backup.details {
                     head.additions.kept_defaults =
-                        defaults::to_store(&details.defaults, config, &old, nodes.brokers.len());
+                        backed_up_broker_settings::to_store(&details.defaults, config, &old, nodes.brokers.len());
                 }
                 (plan, Some(version), obstacle)
             }
         };
         let mut new = plan.image(&old)?;
-        defaults::keep(&mut new, &head.additions.kept_defaults);
+        backed_up_broker_settings::keep(&mut new, &head.additions.kept_defaults);
         // The head has both times, so all nodes get the same age.
         let age_ms = plan.time_ms.saturating_sub(choice.latest.time_ms);
         trash::restore(&mut new, &head.additions.trashed_before_restore, age_ms)?;

@@ -3,7 +3,7 @@
 
 use super::Restore;
 use super::backup_selection::Choice;
-use coreline_backup::{Backup, Head, Nodes, defaults, incarnation_index, trash};
+use coreline_backup::{Backup, Head, Nodes, backed_up_broker_settings, incarnation_index, trash};
 use coreline_cluster::controller::ClusterImage;
 use coreline_config::{BrokerConfig, Endpoint};
 use coreline_formats::Error;
@@ -29,10 +29,10 @@ pub(super) fn plan(
     if let Some(details) = &backup.details {
         // The files of the nodes may differ.
         head.additions.kept_defaults =
-            defaults::to_store(&details.defaults, &BrokerConfig::default(), &old, nodes.brokers.len());
+            backed_up_broker_settings::to_store(&details.defaults, &BrokerConfig::default(), &old, nodes.brokers.len());
     }
     let mut new = plan.image(&old)?;
-    defaults::keep(&mut new, &head.additions.kept_defaults);
+    backed_up_broker_settings::keep(&mut new, &head.additions.kept_defaults);
     // The nodes share no time of the restore, so what is in the trash does not expire.
     trash::restore(&mut new, &[], i64::MAX)?;
     if keeps_expired {

@@ -4,7 +4,7 @@ use super::backup_selection::{earlier_backup, expired_before, when};
 use super::tiered::Manifests;
 use super::{Restore, expiry, file_settings};
 use crate::table::{joined, table};
-use coreline_backup::defaults::{self, Difference};
+use coreline_backup::backed_up_broker_settings::{self, Difference};
 use coreline_backup::{Archive, Backup, Details};
 use coreline_client::in_words::{bytes, counted, printable};
 use coreline_client::{grouped, now_ms};
@@ -104,7 +104,7 @@ impl Survey {
         match &backup.details {
             Some(details) => {
                 survey.add_shortfall(restore, details);
-                survey.add_defaults(restore, defaults::differences(&details.defaults, config, new));
+                survey.add_defaults(restore, backed_up_broker_settings::differences(&details.defaults, config, new));
             }
             None => survey.add_unknown_defaults(restore, config),
         }
@@ -241,7 +241,7 @@ impl Survey {
             !topic.internal && ["retention.ms", "retention.bytes"].iter().any(|key| !topic.configs.contains_key(*key))
         };
         let topics: Vec<&str> = new.topics().filter(|topic| inherits(topic)).map(|topic| &*topic.name).collect();
-        let now = defaults::effective(config, new);
+        let now = backed_up_broker_settings::effective(config, new);
         let shown =
             ["log.retention.ms", "log.retention.bytes", "log.cleanup.policy"].map(|key| format!("{key}={}", now[key]));
         if !topics.is_empty() {

@@ -4,11 +4,11 @@
 pub mod append_validation;
 pub mod batch;
 pub mod checked_lines;
-pub mod commit_pace;
 pub mod compaction;
 pub mod compression;
 mod crc_combine;
 pub mod fetched_batches;
+pub mod group_commit_delay;
 pub mod index;
 pub mod journal;
 pub mod known_gaps;

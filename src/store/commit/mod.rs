@@ -9,7 +9,7 @@
 //! | `fair_share` | how light and heavy clients share the disk |
 //! | `joint_commit` | appends to several partitions that are committed together |
 //! | `unsynced_records` | timers for records that are not synced or not flushed yet |
-//! | `erasure` | when the journal's old files are overwritten |
+//! | `journal_erasure` | when the journal's old files are overwritten |
 //! | `hold` | blocks the commits of a partition |
 //! | `hooks` | callbacks for new records and transaction markers |
 //!
@@ -18,19 +18,19 @@
 
 mod append;
 mod direct_write;
-mod erasure;
 mod fair_share;
 mod group_commit;
 mod hold;
 mod hooks;
 mod joint_commit;
+mod journal_erasure;
 mod pause;
 mod queue;
 pub(crate) mod replicate_before_fsync;
 mod unsynced_records;
 
-use crate::commit::erasure::Erasures;
 use crate::commit::hooks::CommitHooks;
+use crate::commit::journal_erasure::Erasures;
 use crate::commit::queue::CommitQueue;
 use crate::common::Common;
 use crate::storage::Storage;

@@ -1,4 +1,4 @@
-//! Lets a group commit wait for more appends, as [`coreline_formats::log::commit_pace`] decides.
+//! Lets a group commit wait for more appends, as [`coreline_formats::log::group_commit_delay`] decides.
 
 use crate::commit::Committer;
 use coreline_io::Monotonic;

@@ -5,7 +5,7 @@ use bytes::BytesMut;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::id_map::IdMap;
 use coreline_formats::ids::PartitionId;
-use coreline_formats::log::commit_pace::CommitPace;
+use coreline_formats::log::group_commit_delay::CommitPace;
 use coreline_formats::log::journal::{EncodedFrame, Entry};
 use coreline_io::Monotonic;
 use coreline_io::sync::{Notify, OneshotSender};

@@ -7,15 +7,15 @@
 //! | `clean` | cleans one partition: fills the offset map, copies the segments |
 //! | `files` | reads the batches of a segment, writes a cleaned segment |
 //! | `memory_and_rate_limits` | waits for the memory and the rate that all cleaners of the node share |
-//! | `deadline` | rolls the active segment for `max.compaction.lag.ms` |
+//! | `max_compaction_lag` | rolls the active segment for `max.compaction.lag.ms` |
 //! | `on_demand` | compaction on request |
 //! | `segment_replacement` | replaces old segments with the cleaned one |
 //!
 //! [`coreline_formats::log::compaction`] makes the decisions: dirty ratio, ranges, which records stay.
 
 mod clean;
-mod deadline;
 mod files;
+mod max_compaction_lag;
 mod memory_and_rate_limits;
 mod on_demand;
 mod segment_replacement;

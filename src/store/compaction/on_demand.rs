@@ -7,7 +7,7 @@
 
 use crate::compaction::{CleanError, Compactor};
 use crate::partition::{Log, Partition, Segment};
-use crate::reads::offsets::check_end_is_known;
+use crate::reads::list_offsets::check_end_is_known;
 use crate::types::{CompactionState, EndOffsets, ReadError, Role};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId};

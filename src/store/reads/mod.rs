@@ -1,7 +1,7 @@
 //! Reads of batches and offsets.
 
 mod cursors;
-pub(crate) mod offsets;
+pub(crate) mod list_offsets;
 mod piece_cache;
 pub(crate) mod read;
 mod read_ahead;

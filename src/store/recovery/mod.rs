@@ -9,12 +9,12 @@
 //! | `from_state` | a load that does not read the directory |
 //! | `directory_files`, `log_end`, `segment_marks`, `missing_indexes` | a load that reads it |
 //! | `unsynced_files` | makes durable what a load has accepted |
-//! | `missing_records`, `missing_segments`, `holes`, `refused_partitions` | refuses a log that has lost records, and keeps its part of the journal |
+//! | `missing_records`, `missing_segments`, `gaps_between_segments`, `refused_partitions` | refuses a log that has lost records, and keeps its part of the journal |
 
 pub(crate) mod clean_shutdown;
 mod directory_files;
 mod from_state;
-mod holes;
+mod gaps_between_segments;
 pub(crate) mod journal_contents;
 mod journal_damage;
 pub(crate) mod journal_replay;

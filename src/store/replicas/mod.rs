@@ -6,7 +6,7 @@
 //! | `mod` | the high watermark, refusal of waiting appends |
 //! | `follower_append` | appends batches as a leader has sent them |
 //! | `follower_truncation` | finds where the log of a follower parts from that of its leader, and cuts it there |
-//! | `set_aside` | keeps a copy of the records that a follower removes after an unclean election |
+//! | `truncated_record_copies` | keeps a copy of the records that a follower removes after an unclean election |
 //! | `mirror_rewind` | sets aside and removes the end of a leader's log when a mirror is reversed |
 //! | `log_start` | moves the start of a follower's log; logs that are reset |
 //! | `earlier_producers` | producers whose batches were deleted before a replica began |
@@ -23,8 +23,8 @@ mod follower_missed_tombstones;
 mod follower_truncation;
 mod log_start;
 mod mirror_rewind;
-mod set_aside;
 mod skip_to_uploaded_end;
+mod truncated_record_copies;
 
 use crate::commit::Committer;
 use crate::common::Common;

@@ -1,7 +1,7 @@
 //! DeleteRecords: checks the offset, and moves the log start to it.
 
 use super::Retention;
-use crate::reads::offsets::check_end_is_known;
+use crate::reads::list_offsets::check_end_is_known;
 use crate::reads::read::with_ends;
 use crate::types::{EndOffsets, PartitionSpec, ReadError, Role, not_leader, read_failed, store_failed};
 use coreline_formats::error_code::ErrorCode;

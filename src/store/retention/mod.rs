@@ -25,8 +25,8 @@ mod delete_records;
 mod next_check;
 mod producer_expiration;
 pub(crate) mod tiered;
+mod unflushable_segments;
 mod untimed_segments;
-mod without_space;
 
 use crate::checkpoints::states::Invalidated;
 use crate::commit::Committer;

@@ -14,7 +14,7 @@ const LIGHT_CLIENT_STAYS: Duration = Duration::from_secs(10);
 /// That time is extended only this often, so that cores rarely write to the same cache line.
 const EXTENDED_EVERY: Duration = Duration::from_secs(1);
 
-/// The free space of a disk, compared with its [reserve](crate::free_space).
+/// The free space of a disk, compared with its [reserve](crate::full_disk_write_refusals).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Space {
     Enough,

@@ -2,10 +2,10 @@
 
 use super::new_batch;
 use crate::fuzz::{decode_all, fuzz_seeds};
-use crate::held_records::GivenUp;
 use crate::manifest::{Entry, Manifest, Name};
 use crate::object_format::{Batches, ObjectBuilder, decode_index, select, split_object};
 use crate::owner::{Incarnation, Owner};
+use crate::records_held_for_backups::GivenUp;
 use crate::turns::PIECE_BYTES;
 use bytes::Bytes;
 use coreline_formats::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
