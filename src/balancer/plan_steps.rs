@@ -5,7 +5,7 @@ use crate::move_constraints::Placement;
 use crate::tolerance::Tolerance;
 use crate::{Loads, disk_balancing, evacuation, leader_balancing, pause_conditions, replica_balancing};
 use coreline_cluster::controller::balancing::Reason;
-use coreline_cluster::controller::balancing::move_rules::Wait;
+use coreline_cluster::controller::balancing::reassignment_completion::Wait;
 use coreline_cluster::controller::commands::Move;
 use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_cluster::controller::{ClusterImage, TopicImage};

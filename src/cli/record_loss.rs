@@ -11,7 +11,7 @@ use coreline_client::leaders::Leaders;
 use coreline_client::{Admin, ClusterAccess, error_reason, grouped, now_ms};
 use coreline_config::Source;
 use coreline_config::changes_that_delete_records::{Changes, Cut, KEYS, Log, Sources, decides};
-use coreline_config::deletion::{PROTECTION, is_protected, protected_message};
+use coreline_config::topic_protection_and_trash::{PROTECTION, is_protected, protected_message};
 use coreline_connection::{Client, OffsetSpec};
 use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;

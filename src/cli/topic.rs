@@ -21,7 +21,7 @@ use coreline_client::topic_changes::{END, Mode, check, delete_records, refusal};
 use coreline_client::topic_partitions::{PARTITIONS_MAX, describe_topics};
 use coreline_client::topic_use::Use;
 use coreline_client::{Admin, repeated};
-use coreline_config::deletion::{is_protected, protected_message};
+use coreline_config::topic_protection_and_trash::{is_protected, protected_message};
 use coreline_connection::{Client, OffsetSpec};
 use coreline_desired_state::state::is_transient;
 use coreline_formats::Error;

@@ -6,7 +6,7 @@ use super::settings::Kind;
 use super::topic_changes::Mode;
 use super::{Admin, check_with_reason, error_reason, grouped};
 use coreline_cluster::disks::ALL_REPLICAS_TAG;
-use coreline_config::deletion::MIN_FREE_PERCENT;
+use coreline_config::topic_protection_and_trash::MIN_FREE_PERCENT;
 use coreline_config::{CORDONED_KEY, is_same_path};
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;

@@ -7,7 +7,7 @@ use super::status::Broker;
 use super::{Admin, refused_with_reason};
 use coreline_cluster::controller::commands::PolicyCheck;
 use coreline_config::Source;
-use coreline_config::policy::{self, Policy, Settings, Shape};
+use coreline_config::topic_policies::{self, Policy, Settings, Shape};
 use coreline_connection::{Client, ConnectOptions, Topic};
 use coreline_formats::Error;
 use coreline_formats::cold::Gather;
@@ -46,7 +46,7 @@ impl PolicyViolations {
         let mut client = Client::connect(address, options)?;
         let described = Admin::new(&mut client).describe_configs(Kind::Broker, &[""], None, Extra::Nothing)?;
         let (_, cluster) = settings_of(described.first().ok_or("the response has no settings")?)?;
-        let (policies, keys) = (policy::read(&cluster), policy::limited_keys(&cluster));
+        let (policies, keys) = (topic_policies::read(&cluster), topic_policies::limited_keys(&cluster));
         self.policies = Some(policies.len());
         if policies.is_empty() {
             return Ok(());
@@ -129,7 +129,7 @@ mod tests {
         let mut found = PolicyViolations { policies: Some(1), ..PolicyViolations::default() };
         assert_eq!(found.lines(), ["1; violated by 0 topics"]);
         for name in ["a0", "a1", "a2", "a3", "a4", "a5", "b"] {
-            found.check(&policy::read(&cluster), (name, &topic), &settings);
+            found.check(&topic_policies::read(&cluster), (name, &topic), &settings);
         }
         let lines = found.lines();
         let first = [

@@ -8,7 +8,7 @@ use super::settings::{Extra, Kind};
 use super::status::Status;
 use super::{Admin, ClusterAccess, check_code, grouped};
 use coreline_cluster::controller::object_store::production_of;
-use coreline_config::{AUTHORIZER_KEY, Source, backup, deletion, racks, tiering};
+use coreline_config::{AUTHORIZER_KEY, Source, backup, racks, tiering, topic_protection_and_trash};
 use coreline_connection::Client;
 use coreline_formats::Error;
 use coreline_formats::cold::Gather;
@@ -45,7 +45,7 @@ const DURABLE: [Requirement; 3] = [
 const REPLICATED: Requirement = ("default.replication.factor", "3", |value| is_at_least(value, 3));
 const IN_TWO_RACKS: Requirement = (racks::MIN_RACKS, "2", |value| is_at_least(value, 2));
 const REPAIRED: Requirement = ("coreline.cluster.balance", "on", |value| value.trim() == "on");
-const TRASH: Requirement = (deletion::TRASH_MS, "86400000", |value| is_at_least(value, 1));
+const TRASH: Requirement = (topic_protection_and_trash::TRASH_MS, "86400000", |value| is_at_least(value, 1));
 const BACKED_UP: [Requirement; 2] = [
     (tiering::URL, "s3://BUCKET/PREFIX", |value| !value.trim().is_empty()),
     (backup::INTERVAL, "60000", |value| is_at_least(value, 1)),

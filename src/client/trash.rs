@@ -5,7 +5,7 @@ use super::in_words::{counted, printable};
 use super::settings::{Extra, Kind};
 use super::topic_use::active_brokers;
 use super::{Admin, ClusterAccess, call_coreline, error_reason};
-use coreline_config::deletion::TRASH_MS;
+use coreline_config::topic_protection_and_trash::TRASH_MS;
 use coreline_connection::Client;
 use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;

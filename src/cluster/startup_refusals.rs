@@ -9,8 +9,8 @@
 use crate::controller::ClusterImage;
 use crate::settings::{cluster_values, dynamic_values};
 use coreline_config::changes_that_delete_records::{Sources, defaults_of_file};
-use coreline_config::deletion::{is_protected, protected_message};
 use coreline_config::tiering::{URL, is_enabled};
+use coreline_config::topic_protection_and_trash::{is_protected, protected_message};
 use coreline_config::{AUTHORIZER_KEY, BrokerConfig, DynamicValues, Source, backup};
 use coreline_formats::cold::Gather;
 use coreline_formats::ids::BrokerId;
@@ -184,7 +184,7 @@ pub fn check_retention_of<'a>(
 mod tests {
     use super::*;
     use crate::controller::{ConfigResource, MetadataRecord};
-    use coreline_config::deletion::PROTECTION;
+    use coreline_config::topic_protection_and_trash::PROTECTION;
     use coreline_formats::ids::TopicId;
     use coreline_security::keyring::Keyring;
 

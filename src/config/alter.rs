@@ -1,6 +1,6 @@
 //! Validates changes of settings, and computes the new values.
 
-use super::dynamic_stores::is_store_setting;
+use super::dynamic_key_stores::is_store_setting;
 use super::find_key::{broker_key, named_key, topic_key};
 use super::group::group_key;
 use super::key_definition::{Definition, Kind};
@@ -8,7 +8,7 @@ use super::topic::{RETIRED_TOPIC_KEY, check_len};
 use super::unknown_key_checks::is_accepted_unread;
 use super::unsupported_kafka_keys::is_secret;
 use super::value::{ConfigError, items, parse_value};
-use super::{client_metrics, policy};
+use super::{client_metrics, topic_policies};
 use coreline_formats::cold::Gather;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use serde::{Deserialize, Serialize};
@@ -145,8 +145,8 @@ pub fn alter(
         if scope == Scope::ClientMetrics {
             client_metrics::check(key, &new)?;
         }
-        if scope == Scope::Broker && policy::is_key(key) {
-            policy::check(key, &new)
+        if scope == Scope::Broker && topic_policies::is_key(key) {
+            topic_policies::check(key, &new)
                 .map_err(|why| CommandError::new(ErrorCode::InvalidConfig, format!("{key}: {why}")))?;
         }
         parse_value(key, known.kind, known.rule, &new)

@@ -1,6 +1,6 @@
 //! The settings that a broker was started with, typed and as text.
 
-mod reader;
+mod parsing_and_validation;
 
 use super::acls::{authorizer, unused_acl_keys};
 use super::connection_settings::listener_limit;
@@ -22,7 +22,7 @@ use coreline_security::delegation_token::TokenRules;
 use coreline_security::keyring::Keyring;
 use coreline_security::settings::{ClientLogin, ClientSecurity, ListenerSecurity, SaslSettings};
 use coreline_security::{Secret, SecurityProtocol};
-use reader::Reader;
+use parsing_and_validation::Reader;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -442,7 +442,7 @@ impl BrokerConfig {
 
 #[cfg(test)]
 mod tests {
-    use super::reader::{LOGIN, TOKEN_LOGIN};
+    use super::parsing_and_validation::{LOGIN, TOKEN_LOGIN};
     use super::*;
     use coreline_security::settings::ClientAuth;
 

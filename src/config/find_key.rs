@@ -41,8 +41,8 @@ impl KeyScope {
 
 /// Returns the definition of a dynamic key of brokers that contains a name: that of a listener, or of a policy.
 pub(super) fn named_key(name: &str) -> Option<&'static Definition> {
-    let of_store = super::dynamic_stores::listener_of(name).and_then(|_| super::security_keys::security_key(name));
-    of_store.or_else(|| super::policy::definition(name))
+    let of_store = super::dynamic_key_stores::listener_of(name).and_then(|_| super::security_keys::security_key(name));
+    of_store.or_else(|| super::topic_policies::definition(name))
 }
 
 /// Returns the definition of a topic's key.

@@ -140,7 +140,7 @@ fn recognize(key: &str, value: &str, has_plugins: bool) -> Result<Recognized, Co
     if let Some(definition) = obeyed_key(key) {
         return Ok(Recognized::Obeyed(definition));
     }
-    if super::policy::is_key(key) {
+    if super::topic_policies::is_key(key) {
         let why = "a policy belongs to the cluster, not to the file of one node; set it with `coreline setting set`";
         return Err(ConfigError::Unsupported { key: key.to_owned(), why });
     }

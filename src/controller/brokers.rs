@@ -14,7 +14,7 @@ use coreline_cluster::controller::commands::more_internal_replicas;
 use coreline_cluster::controller::raft_node::RaftNode;
 use coreline_cluster::controller::{Command, Outcome};
 use coreline_cluster::stalls::Standing;
-use coreline_cluster::stalls::verdicts::Verdicts;
+use coreline_cluster::stalls::slow_broker_verdicts::Verdicts;
 use coreline_formats::ids::BrokerId;
 use coreline_io::sync::Notify;
 use std::cell::{Cell, Ref, RefCell};

@@ -4,7 +4,7 @@ use super::hand_over_claims::Claim;
 use coreline_cluster::controller::commands::{Command, CommandError, Outcome};
 use coreline_cluster::controller::node_messages::Ticket;
 use coreline_cluster::controller::voters::Voter;
-use coreline_config::policy::Settings;
+use coreline_config::topic_policies::Settings;
 use coreline_formats::error_code::ErrorCode;
 use coreline_io::sync::{Notify, OneshotSender, oneshot};
 use std::cell::{Cell, RefCell};

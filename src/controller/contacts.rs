@@ -2,7 +2,7 @@
 
 mod deliver;
 mod leader_watch;
-mod newer_quorum;
+mod superseded_quorum_check;
 
 use super::helper_threads::ControllerHelpers;
 use super::node::Node;

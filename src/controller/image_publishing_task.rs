@@ -1,7 +1,7 @@
 //! Publishes each new image to the shards of this node, and gives them access to the controller.
 
 use super::published_images::Apply;
-use super::{Controller, dynamic_stores};
+use super::{Controller, dynamic_key_stores};
 use coreline_cluster::controller::node_messages::QuorumCall;
 use coreline_cluster::controller::{ClusterImage, CommandError};
 use coreline_node::controller_handle::ControllerHandle;
@@ -47,7 +47,7 @@ impl Controller {
             })
         };
         self.node.replica().keep_images();
-        dynamic_stores::follow(&self.node.config, None, &self.node.image());
+        dynamic_key_stores::follow(&self.node.config, None, &self.node.image());
         let handle = ControllerHandle::new(self.node.image(), submit, ask);
         self.publisher.begin(handle.clone());
         handle
@@ -75,7 +75,7 @@ impl Controller {
                 Some(image) => {
                     // First, so that the response to a change of a store finds it in effect.
                     let before = self.publisher.handle().map(|handle| handle.image());
-                    dynamic_stores::follow(&self.node.config, before.as_deref(), &image);
+                    dynamic_key_stores::follow(&self.node.config, before.as_deref(), &image);
                     drop(before);
                     self.publisher.publish(image, self.node.node_id()).await;
                 }

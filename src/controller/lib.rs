@@ -31,7 +31,7 @@
 //! | `level_upgrade` | | raises the feature levels to those that this version requires |
 //! | `rack_defaults` | | stores the settings about racks in this node's file as the cluster's |
 //! | `credential_keys` | | tells the cluster this node's encryption keys, and has credentials converted |
-//! | `dynamic_stores` | | applies this node's dynamic key stores and trust stores |
+//! | `dynamic_key_stores` | | applies this node's dynamic key stores and trust stores |
 //! | `registration` | `OwnBroker` | this node as a broker: registration, heartbeats, controlled shutdown |
 //! | `listener` | | serves other nodes |
 //! | `stall_watch` | `StallWatch` | checks this node for stalls |
@@ -44,7 +44,7 @@ mod contacts;
 mod credential_keys;
 mod data_directory;
 mod data_loss_warnings;
-mod dynamic_stores;
+mod dynamic_key_stores;
 mod error;
 mod first_users;
 mod hand_over_claims;

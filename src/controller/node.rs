@@ -11,7 +11,7 @@ use coreline_cluster::controller::voters::{Voter, first_voter_id};
 use coreline_cluster::controller::{ClusterImage, Command, NamedAddress};
 use coreline_cluster::settings::dynamic_values;
 use coreline_cluster::stalls::Thresholds;
-use coreline_config::policy::{self, Settings};
+use coreline_config::topic_policies::{self, Settings};
 use coreline_config::{BrokerConfig, keys};
 use coreline_formats::ids::BrokerId;
 use coreline_io::sync::Notify;
@@ -165,7 +165,7 @@ impl Node {
         if !PolicyCheck::needs_defaults(command) {
             return Settings::new();
         }
-        let mut defaults = policy::defaults(&self.config, dynamic_values(image, self.node_id()));
+        let mut defaults = topic_policies::defaults(&self.config, dynamic_values(image, self.node_id()));
         defaults.extend(coreline_config::changes_that_delete_records::defaults_of_file(&self.config));
         defaults
     }

@@ -21,7 +21,7 @@ use super::snapshot_schedule::Snapshots;
 use super::stall_watch::StallWatch;
 use super::submit::Submitter;
 use super::{
-    Controller, LOG_BYTES_MAX, credential_keys, dynamic_stores, level_upgrade, meta_properties, rack_defaults,
+    Controller, LOG_BYTES_MAX, credential_keys, dynamic_key_stores, level_upgrade, meta_properties, rack_defaults,
 };
 use bytes::Bytes;
 use coreline_cluster::controller::features::FeatureLevels;
@@ -81,7 +81,7 @@ impl Controller {
         if let Some(found) = properties.as_ref().filter(|_| !is_empty) {
             let known = log::image_of(&durable, log.directory())?;
             meta_properties::check_cluster(&config, found, &log::cluster_id(&known, &durable))?;
-            dynamic_stores::recall(&config, &known, &durable);
+            dynamic_key_stores::recall(&config, &known, &durable);
             image = Some(known);
             // A broker writes the file at each registration.
             if !config.quorum.is_broker {

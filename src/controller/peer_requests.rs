@@ -6,7 +6,7 @@ use bytes::Bytes;
 use coreline_cluster::controller::node_messages::{self, NodeRequest, NodeResponse, Ticket};
 use coreline_cluster::controller::raft_node::RaftNode;
 use coreline_cluster::controller::{Command, CommandError};
-use coreline_config::policy::Settings;
+use coreline_config::topic_policies::Settings;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::{Error, failure};

@@ -13,8 +13,8 @@ use crate::state::{File, Item, Problem, Settings, State, Topic, is_internal, is_
 use crate::summary::acl_in_words;
 use coreline_config::KeyScope;
 use coreline_config::backup::RESTORING_FROM;
-use coreline_config::deletion::{GUARDS, is_protected};
 use coreline_config::racks::MIN_RACKS;
+use coreline_config::topic_protection_and_trash::{GUARDS, is_protected};
 use coreline_formats::cold::Gather;
 use coreline_security::Acl;
 use coreline_security::acl_binding::{Operation, Permission};

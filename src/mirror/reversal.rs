@@ -20,7 +20,7 @@ use super::topic_selection::Selection;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::commands::ReversedTopic;
 use coreline_cluster::controller::mirrors::{MirroredTopic, Rewind, TopicState, moved_from};
-use coreline_config::deletion::is_protected;
+use coreline_config::topic_protection_and_trash::is_protected;
 use coreline_formats::cold::Gather;
 use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_formats::log::local_schema_logs::{LocalLog, is_local_log};

@@ -1,7 +1,7 @@
 //! Builds the records of dead-letter topics (KIP-1191).
 
 use super::batch_acquisition::Batches;
-use super::lineage::Lineage;
+use super::offset_reuse_detection::Lineage;
 use super::snapshot::{Cause, Unfinished};
 use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::batch::{self, BatchBuilder, HEADER_LEN, Record, RecordHeader};

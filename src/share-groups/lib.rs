@@ -29,4 +29,4 @@ mod tests;
 
 pub use plug::plug;
 
-use coreline_coordinators::share_state::{lineage, progress, redriven, snapshot};
+use coreline_coordinators::share_state::{offset_reuse_detection, progress, redriven, snapshot};

@@ -22,7 +22,7 @@
 //!          ▲ start                                 ▲ end
 //! ```
 
-use super::lineage::Lineage;
+use super::offset_reuse_detection::Lineage;
 use super::redriven::Redriven;
 use super::snapshot::{Cause, Snapshot, UNFINISHED_MAX, Unfinished};
 use coreline_config::share_keys::ShareSettings;

@@ -2,7 +2,7 @@
 
 use super::batch_acquisition::{Batches, Delivery, Read};
 use super::dead_letter_records::{self, Origin, Target};
-use super::lineage::Lineage;
+use super::offset_reuse_detection::Lineage;
 use super::record_delivery_state::{Allowance, SENT_WITHIN_MS, SharePartition};
 use super::snapshot::{Cause, Snapshot, UNFINISHED_MAX, Unfinished};
 use bytes::Bytes;

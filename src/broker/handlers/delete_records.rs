@@ -2,7 +2,7 @@
 //! replicas that may lead next.
 
 use coreline_cluster::controller::ClusterImage;
-use coreline_config::deletion::is_protected;
+use coreline_config::topic_protection_and_trash::is_protected;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::Offset;
 use coreline_io::Monotonic;

@@ -3,7 +3,7 @@
 use super::error::{ServerError, store_error};
 use super::node::Node;
 use coreline_cluster::controller::ClusterImage;
-use coreline_cluster::disks::choice::homes;
+use coreline_cluster::disks::disk_placement::homes;
 use coreline_cluster::settings::cluster_values;
 use coreline_cluster::stalls::Thresholds;
 use coreline_config::{ListenerId, keys};

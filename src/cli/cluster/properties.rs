@@ -4,8 +4,8 @@ use super::plan::{COPIES, Node, Plan, is_loopback};
 use crate::table::joined;
 use coreline_config::founding::{self, FOLDER, can_be_stored, with_folder};
 use coreline_config::{
-    BrokerConfig, Endpoint, Unused, VariableSource, backup, deletion, is_password, is_value_used, keys,
-    parse_properties, racks, replace_variables, tiering, topic_key, unused_settings,
+    BrokerConfig, Endpoint, Unused, VariableSource, backup, is_password, is_value_used, keys, parse_properties, racks,
+    replace_variables, tiering, topic_key, topic_protection_and_trash, unused_settings,
 };
 use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
@@ -108,7 +108,7 @@ fn of_cluster(plan: &Plan) -> Settings {
         ("default.replication.factor", &COPIES.to_string()),
         ("min.insync.replicas", "2"),
         ("coreline.cluster.balance", "on"),
-        (deletion::TRASH_MS, "86400000"),
+        (topic_protection_and_trash::TRASH_MS, "86400000"),
     ]);
     // With 2 racks, it would stop writes when either is lost. The voters tell, because they never change.
     if plan.voters().filter_map(|voter| voter.rack.as_ref()).gather::<BTreeSet<&String>>().len() == COPIES {

@@ -6,7 +6,7 @@ use crate::table::joined;
 use coreline_client::in_words::printable;
 use coreline_cluster::controller::default_replicas::{factor_for, min_in_sync};
 use coreline_cluster::controller::required_levels::RELEASE;
-use coreline_config::{BrokerConfig, METRICS_TOKEN, deletion, keys};
+use coreline_config::{BrokerConfig, METRICS_TOKEN, keys, topic_protection_and_trash};
 use coreline_formats::Error;
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_formats::protocol::topic_name::STATE_TOPIC;
@@ -84,7 +84,7 @@ fn protected_topics(facts: &ClusterFacts) -> Option<String> {
     (!protected.is_empty()).then(|| {
         format!(
             "no tool can make these topics delete records sooner until you lift their {}: {}",
-            deletion::PROTECTION,
+            topic_protection_and_trash::PROTECTION,
             named(&protected, ", ")
         )
     })

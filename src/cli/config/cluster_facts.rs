@@ -20,7 +20,9 @@ use coreline_cluster::startup_refusals::{
     Encryption, Protections, RETENTION_FILE, TopicSettings, retention_note, topic_settings,
 };
 use coreline_config::shared_defaults::BrokerDefaults;
-use coreline_config::{BrokerConfig, DynamicValues, Source, changes_that_delete_records, deletion, tiering};
+use coreline_config::{
+    BrokerConfig, DynamicValues, Source, changes_that_delete_records, tiering, topic_protection_and_trash,
+};
 use coreline_connection::Client;
 use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
@@ -106,7 +108,7 @@ impl ClusterFacts {
             stored_for_node: image.broker_configs.get(&Some(BrokerId(config.node_id))).cloned().unwrap_or_default(),
             topics: image
                 .topics()
-                .map(|topic| (topic.name.to_string(), deletion::is_protected(&topic.configs)))
+                .map(|topic| (topic.name.to_string(), topic_protection_and_trash::is_protected(&topic.configs)))
                 .gather(),
             mirrors: image.mirrors.links.keys().cloned().collect(),
             missing_levels: required_levels::updates(&image)
@@ -138,7 +140,9 @@ impl ClusterFacts {
         let stored = stored.filter_map(|one| Some((one.name.to_string(), one.value?.to_string()))).gather();
         let cluster = client.metadata(None)?;
         let (all, mut of_topics) = (Vec::from_iter(cluster.topics.keys().map(String::as_str)), BTreeMap::new());
-        let keys = Vec::from_iter(changes_that_delete_records::KEYS.into_iter().chain([deletion::PROTECTION]));
+        let keys = Vec::from_iter(
+            changes_that_delete_records::KEYS.into_iter().chain([topic_protection_and_trash::PROTECTION]),
+        );
         for some in all.chunks(TOPICS_PER_REQUEST) {
             for result in describe(&mut client, Kind::Topic, some, Some(keys.as_slice()))? {
                 of_topics.insert(
@@ -179,7 +183,10 @@ impl ClusterFacts {
             mirrors: mirrors.into_iter().map(|mirror| mirror.name).collect(),
             missing_levels,
             too_old,
-            topics: of_topics.iter().map(|(name, own)| (name.clone(), deletion::is_protected(own))).gather(),
+            topics: of_topics
+                .iter()
+                .map(|(name, own)| (name.clone(), topic_protection_and_trash::is_protected(own)))
+                .gather(),
             topic_settings: of_topics,
             others: nodes
                 .iter()

@@ -58,7 +58,7 @@ pub(super) fn check(config: &BrokerConfig, facts: &ClusterFacts) -> Result<(), E
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_config::deletion::PROTECTION;
+    use coreline_config::topic_protection_and_trash::PROTECTION;
     use coreline_formats::cold::Gather;
     use std::collections::BTreeMap;
 

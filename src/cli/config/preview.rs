@@ -85,7 +85,7 @@ fn with_running_retention(mut own: ClusterFacts, config: &BrokerConfig, client: 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coreline_config::deletion::PROTECTION;
+    use coreline_config::topic_protection_and_trash::PROTECTION;
     use std::collections::BTreeMap;
 
     fn with_topic(is_protected: bool) -> ClusterFacts {

@@ -2,7 +2,7 @@
 
 use coreline_client::broker_disks::{Disks, Move, Replica};
 use coreline_client::in_words::{bytes, counted};
-use coreline_cluster::disks::choice::{Candidate, choose};
+use coreline_cluster::disks::disk_placement::{Candidate, choose};
 use coreline_formats::cold::Order;
 use coreline_formats::protocol::topic_name::id_of_hidden;
 use coreline_formats::{Error, failure};

@@ -1,7 +1,7 @@
 //! What the metadata holds for the balancer: what operators have asked for, which reassignments are the
 //! balancer's own, and its last decisions. A plan is not stored, because any broker can compute it again from these.
 
-pub mod move_rules;
+pub mod reassignment_completion;
 
 use super::broker_list::BrokerList;
 use super::encoding::{DecodeError, Decoder, put_ints, put_string};

@@ -55,7 +55,7 @@ mod new_replica_assignment;
 mod partition_sweep;
 mod policy_checks;
 mod producer_ids;
-mod protected_records;
+mod protected_topic_retention;
 mod rack_checks;
 mod reassignments;
 mod refused_truncations;

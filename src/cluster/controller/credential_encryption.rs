@@ -20,7 +20,7 @@ use super::mirrors::{Link, MirrorChange};
 use super::records::{ConfigResource, MetadataRecord};
 use super::security::SecurityChange;
 use bytes::BytesMut;
-use coreline_config::dynamic_stores::is_credential;
+use coreline_config::dynamic_key_stores::is_credential;
 use coreline_formats::cold::Gather;
 use coreline_formats::ids::BrokerId;
 use coreline_security::keyring::{self, KeyId, KeyIds, Keyring, Place};

@@ -17,7 +17,7 @@
 //! | of two or more, so that one bad disk cannot decide | when the sessions of the others have ended, or after the wait |
 //! | of one | after the wait; after [`LOADING_MAX`] if another candidate serves clients and is still loading its log |
 //!
-//! The wait for a [leader whose end the controller has not seen](super::unwatched_leaders) has no limit.
+//! The wait for a [leader whose end the controller has not seen](super::eligible_replica_wait) has no limit.
 //!
 //! Replicas that are no candidates report, too. While no candidate runs, an unclean election chooses among them by the same
 //! order. It needs the report of each one that runs. It passes over a log that cannot be loaded after the wait, or after
@@ -26,9 +26,9 @@
 //! The reports are not stored. Brokers repeat them to the next active controller.
 
 use super::elections::NO_LEADER;
+use super::eligible_replica_wait::UnwatchedLeaders;
 use super::image::{ClusterImage, PartitionImage};
 use super::leader_racks::LeaderRacks;
-use super::unwatched_leaders::UnwatchedLeaders;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::journal::salvage::LogEnd;
 use serde::{Deserialize, Serialize};
@@ -164,7 +164,7 @@ impl LogReports {
 }
 
 impl Comparison<'_> {
-    /// Returns true if only an unclean election may replace the [last leader](super::unwatched_leaders) of a partition.
+    /// Returns true if only an unclean election may replace the [last leader](super::eligible_replica_wait) of a partition.
     pub fn awaits_last_leader(&self, image: &ClusterImage, id: PartitionId) -> bool {
         let Some((partition, received)) = image.partition(id).zip(self.reports.received.get(&id)) else { return false };
         let has_reported = |broker| current_report(image, partition, received, broker).is_some();

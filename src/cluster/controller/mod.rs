@@ -14,7 +14,7 @@
 //! | `leader_racks` | the order in which replicas lead |
 //! | `leaders_to_replace` | working leaders that should hand over |
 //! | `preferred_leader_return` | when leadership returns to preferred leaders |
-//! | `longest_log_and_unclean_elections`, `unwatched_leaders`, `unclean_election_history` | which of the restarted replicas leads; which committed records may be removed |
+//! | `longest_log_and_unclean_elections`, `eligible_replica_wait`, `unclean_election_history` | which of the restarted replicas leads; which committed records may be removed |
 //! | `min_insync_replicas` | whether the in-sync replicas are enough, in number and in racks |
 //! | `default_replicas` | the replication factor and `min.insync.replicas` where nothing sets them |
 //! | `rack_settings` | what a topic's settings say about racks |
@@ -35,7 +35,7 @@
 //! | `records`, `encoding` | records of the log |
 //! | `raft_node` | one node of the quorum |
 //! | `voters`, `automatic_voters` | who the voters are, and when a node becomes one without being told to |
-//! | `broker_sessions`, `refused_connections` | which brokers are alive |
+//! | `broker_sessions`, `broker_crash_detection` | which brokers are alive |
 //! | `quorum_followers` | which nodes follow the leader of the quorum |
 //! | `metadata_lag` | how long a node has been behind the active controller |
 //! | `raft_log`, `raft_wire` | format of the log on disk, and of messages between voters |
@@ -47,6 +47,7 @@
 
 pub mod automatic_voters;
 pub mod balancing;
+pub mod broker_crash_detection;
 mod broker_list;
 pub mod broker_sessions;
 pub mod commands;
@@ -57,6 +58,7 @@ pub mod credential_encryption;
 pub mod default_replicas;
 pub mod departed_replicas;
 pub mod elections;
+pub mod eligible_replica_wait;
 mod encoding;
 pub mod feature_updates;
 pub mod features;
@@ -85,7 +87,6 @@ pub mod raft_log;
 pub mod raft_node;
 pub mod raft_wire;
 pub mod records;
-pub mod refused_connections;
 pub mod replica_placement;
 mod replicas_by_core;
 pub mod replication_factor;
@@ -96,7 +97,6 @@ pub mod topic_cores;
 pub mod topic_peaks;
 pub mod trash;
 pub mod unclean_election_history;
-pub mod unwatched_leaders;
 pub mod voters;
 
 pub use broker_list::BrokerList;

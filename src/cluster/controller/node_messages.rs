@@ -68,7 +68,7 @@ pub enum NodeRequest {
         /// The sender's defaults of the topic settings that policies limit or protection guards, which a controller that is no broker may not have.
         /// A cluster with older versions has no policies.
         #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
-        defaults: coreline_config::policy::Settings,
+        defaults: coreline_config::topic_policies::Settings,
     },
     /// Add voters to the quorum and remove others, in one step.
     ChangeVoters {

@@ -187,7 +187,7 @@ impl MetadataRecord {
     #[must_use]
     pub fn without_password(mut self) -> Self {
         if let Self::ConfigChanged { name, value: Some(value), .. } = &mut self
-            && coreline_config::dynamic_stores::is_credential(name)
+            && coreline_config::dynamic_key_stores::is_credential(name)
         {
             "(hidden)".clone_into(value);
         }

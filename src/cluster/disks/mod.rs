@@ -7,12 +7,12 @@
 //! | file | job |
 //! | --- | --- |
 //! | `placement_file` | the durable record of which disk holds each replica |
-//! | `recognition` | matches the configured directories with the disks that the node knows |
-//! | `choice` | which disks a core uses, and where a new replica goes |
+//! | `directory_id_matching` | matches the configured directories with the disks that the node knows |
+//! | `disk_placement` | which disks a core uses, and where a new replica goes |
 
-pub mod choice;
+pub mod directory_id_matching;
+pub mod disk_placement;
 pub mod placement_file;
-pub mod recognition;
 
 /// The file in a log directory that has the path of its node's metadata directory. Only offline tools read it.
 pub const METADATA_LINK: &str = ".metadata-dir";

@@ -22,19 +22,19 @@
 //! | `following` | the positions that a follower sends to a leader |
 //! | `fetch_pace` | decides when a follower asks for new records, and for how many |
 //! | `catching_up` | the partitions in which a follower is far behind: their turns, and its rests |
-//! | `long_link` | decides how many requests a follower that catches up sends at once |
+//! | `high_latency_links` | decides how many requests a follower that catches up sends at once |
 //! | `backlog` | the partitions in which a follower is in sync, but far behind |
 //! | `response_size` | divides the memory for replication among the connections of a core |
-//! | `truncation` | decides whether a follower may remove what its leader does not have |
+//! | `truncation_refusal` | decides whether a follower may remove what its leader does not have |
 
 pub mod backlog;
 pub mod catching_up;
 pub mod fetch_pace;
 pub mod following;
+pub mod high_latency_links;
 pub mod leading;
-pub mod long_link;
 #[cfg(test)]
 mod model_tests;
 pub mod response_size;
 pub mod session;
-pub mod truncation;
+pub mod truncation_refusal;

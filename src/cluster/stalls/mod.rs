@@ -2,9 +2,9 @@
 //! are `node/replication/leading/stalled_followers.rs` and `controller/stall_watch.rs`.
 //!
 //! ```text
-//! leader      a follower owes an acknowledgement for too long ──▶ it leaves the ISR          `followers`
+//! leader      a follower owes an acknowledgement for too long ──▶ it leaves the ISR          `slow_follower_detection`
 //! each node   a write or a core takes too long, a leader is silent ──▶ a report              `self_check`
-//! controller  one node is much slower than its peers ──▶ other replicas lead, it leaves ISRs  `verdicts`
+//! controller  one node is much slower than its peers ──▶ other replicas lead, it leaves ISRs  `slow_broker_verdicts`
 //! ```
 //!
 //! Each judgement is relative to the other nodes, so no node is removed when all are slow alike. None of this affects
@@ -13,25 +13,25 @@
 //! | file | job |
 //! | --- | --- |
 //! | `write_times` | measures the writes that clients wait for |
-//! | `followers` | a leader compares its followers |
+//! | `slow_follower_detection` | a leader compares its followers |
 //! | `self_check` | a node turns the measurements of its cores into a report |
 //! | `missed_checks` | a core notices that the one which checks it has stopped |
-//! | `verdicts` | the active controller compares the reports |
-//! | `probation` | how long a follower stays out of the ISR after a stall |
+//! | `slow_broker_verdicts` | the active controller compares the reports |
+//! | `isr_rejoin_probation` | how long a follower stays out of the ISR after a stall |
 //! | `leadership_probation` | how long a demoted broker gets no leadership back |
 //! | `recurring_delays` | the delays that a node suffers again and again |
 //! | `slowest` | the longest duration of the last seconds |
 //! | `thresholds` | the durations from which a delay counts as a stall |
 
-pub mod followers;
+mod isr_rejoin_probation;
 mod leadership_probation;
 pub mod missed_checks;
-mod probation;
 mod recurring_delays;
 pub mod self_check;
+pub mod slow_broker_verdicts;
+pub mod slow_follower_detection;
 mod slowest;
 mod thresholds;
-pub mod verdicts;
 pub mod write_times;
 
 pub use thresholds::Thresholds;

@@ -11,8 +11,8 @@
 use super::Brokers;
 use bytes::BytesMut;
 use coreline_cluster::controller::Command;
+use coreline_cluster::controller::broker_crash_detection::Refusals;
 use coreline_cluster::controller::raft_node::RaftNode;
-use coreline_cluster::controller::refused_connections::Refusals;
 use coreline_config::Endpoint;
 use coreline_formats::ids::BrokerId;
 use coreline_io::{Socket, Stream, TaskGroup};

@@ -1,4 +1,4 @@
-//! The active controller demotes stalled brokers, and resigns if it is stalled itself. [`coreline_cluster::stalls::verdicts`] decides.
+//! The active controller demotes stalled brokers, and resigns if it is stalled itself. [`coreline_cluster::stalls::slow_broker_verdicts`] decides.
 
 use super::Brokers;
 use crate::node::FETCH_WAIT;
@@ -6,7 +6,7 @@ use coreline_cluster::controller::raft_node::RaftNode;
 use coreline_cluster::controller::{ClusterImage, Command};
 use coreline_cluster::stalls::Standing;
 use coreline_cluster::stalls::self_check::{LeaderCore, Report};
-use coreline_cluster::stalls::verdicts::Cluster;
+use coreline_cluster::stalls::slow_broker_verdicts::Cluster;
 use coreline_formats::ids::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -3,11 +3,11 @@
 //! | file | job |
 //! | --- | --- |
 //! | `snapshot` | the durable form of a share-partition |
-//! | `lineage` | the leader epochs of a share-partition, which reveal reused offsets |
+//! | `offset_reuse_detection` | the leader epochs of a share-partition, which reveal reused offsets |
 //! | `redriven` | the dead letters whose records were delivered again |
 //! | `progress` | the snapshots of one group, and how earlier leaders are fenced |
 
-pub mod lineage;
+pub mod offset_reuse_detection;
 pub mod progress;
 pub mod redriven;
 pub mod snapshot;

@@ -11,7 +11,7 @@
 //!
 //! Finished records take no space, so the size depends on the lock limit alone, not on how far apart the records are.
 
-use super::lineage::Lineage;
+use super::offset_reuse_detection::Lineage;
 use super::redriven::Redriven;
 use bytes::{BufMut, Bytes, BytesMut};
 use coreline_formats::protocol::wire::{DecodeError, Reader, put_varint};

@@ -10,7 +10,7 @@ use super::space::{accepts_data, disk_space};
 use super::startup_directory_checks::PROPERTIES;
 use coreline_cluster::stalls::Thresholds;
 use coreline_cluster::stalls::self_check::{SelfCheck, Symptom};
-use coreline_cluster::stalls::verdicts::compare_disk;
+use coreline_cluster::stalls::slow_broker_verdicts::compare_disk;
 use coreline_cluster::stalls::write_times::WriteSample;
 use coreline_formats::ids::PartitionId;
 use coreline_io::{IoErrorKind, Monotonic, Runtime, TaskGroup};

@@ -1,7 +1,7 @@
 //! The state of one log directory. Any shard reports to it and reads it, and none ever waits for another one here.
 
 use super::space::DiskSpace;
-use coreline_cluster::disks::recognition::Presence;
+use coreline_cluster::disks::directory_id_matching::Presence;
 use coreline_io::Monotonic;
 pub use coreline_store::Trouble;
 use coreline_store::{LateDeletions, SharedCleaner, SharedDisk};

@@ -3,7 +3,7 @@
 use super::log_dir::{LogDir, Trouble};
 use super::placement_records::Placements;
 use crate::fatal::{ExitReason, FatalHandler};
-use coreline_cluster::disks::choice::{Candidate, choose};
+use coreline_cluster::disks::disk_placement::{Candidate, choose};
 use coreline_cluster::disks::placement_file::Placement;
 use coreline_formats::ids::PartitionId;
 use coreline_io::{IoErrorKind, Monotonic, Runtime, TaskGroup};

@@ -7,7 +7,7 @@ use super::failure_detection::Comparison;
 use super::move_progress::MoveProgress;
 use super::node_disks::{DirectoryName, Disks};
 use crate::fatal::ExitReason;
-use coreline_cluster::disks::recognition::Presence;
+use coreline_cluster::disks::directory_id_matching::Presence;
 use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::id_map::{IdMap, walk};

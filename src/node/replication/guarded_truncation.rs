@@ -1,5 +1,5 @@
 //! Truncates the log of a follower for its leader, but not below the high watermark unless an unclean election allows it.
-//! [`coreline_cluster::replication::truncation`] decides. The active controller is told of refusals, and elects again.
+//! [`coreline_cluster::replication::truncation_refusal`] decides. The active controller is told of refusals, and elects again.
 //!
 //! It also moves the log start for the leader, but gives up no record of a tiered topic unless it sees the cluster's object store.
 
@@ -7,7 +7,7 @@ use crate::Shard;
 use coreline_cluster::controller::commands::RefusedTruncation;
 use coreline_cluster::controller::partition_names::in_words;
 use coreline_cluster::controller::{Command, CommandError, Outcome};
-use coreline_cluster::replication::truncation::{LeaderLog, Relief, Verdict};
+use coreline_cluster::replication::truncation_refusal::{LeaderLog, Relief, Verdict};
 use coreline_config::tiering::is_enabled;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};

@@ -4,7 +4,7 @@ use super::common::LeaderCore;
 use crate::Shard;
 use coreline_cluster::replication::backlog::ANY_LAG;
 use coreline_cluster::replication::session::FetchSession;
-use coreline_cluster::stalls::followers::Acknowledgements;
+use coreline_cluster::stalls::slow_follower_detection::Acknowledgements;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::protocol::replica_fetch::ReplicaFetchRequest;
 use coreline_io::sync::Notify;

@@ -7,7 +7,7 @@
 use super::leading::Leader;
 use crate::Shard;
 use coreline_cluster::controller::ClusterImage;
-use coreline_cluster::controller::balancing::move_rules::Wait;
+use coreline_cluster::controller::balancing::reassignment_completion::Wait;
 use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_cluster::replication::leading::Leading;
 use coreline_formats::ids::{BrokerId, PartitionId};

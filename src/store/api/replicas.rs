@@ -6,7 +6,7 @@ use crate::LogStore;
 use crate::replicas::Diverged;
 use crate::types::{AppendError, LeadingGap, ReadError};
 use bytes::Bytes;
-use coreline_cluster::replication::truncation::PlannedTruncation;
+use coreline_cluster::replication::truncation_refusal::PlannedTruncation;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::journal::salvage::LogEnd;
 use coreline_io::sync::Notified;

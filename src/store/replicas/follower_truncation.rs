@@ -17,7 +17,7 @@ use crate::replicas::follower_append::last_epoch;
 use crate::replicas::{CheckRole, Diverged, Replicas, check_follows};
 use crate::state_and_write_failures::RETRY_AFTER;
 use crate::types::{EndOffsets, ReadError, Role, not_leader, read_failed};
-use coreline_cluster::replication::truncation::PlannedTruncation;
+use coreline_cluster::replication::truncation_refusal::PlannedTruncation;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::journal::Entry;

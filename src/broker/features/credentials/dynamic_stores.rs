@@ -1,7 +1,7 @@
 //! Reports dynamic key stores and trust stores that cannot be loaded. The broker then goes on with other ones, which may expire,
 //! or trust a CA that was removed.
 
-use coreline_config::dynamic_stores::listener_of;
+use coreline_config::dynamic_key_stores::listener_of;
 use coreline_formats::cold::Gather;
 use coreline_jobs::{Job, Kind, Obstacle};
 use coreline_node::Shard;

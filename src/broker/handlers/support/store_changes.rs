@@ -3,7 +3,7 @@
 use super::config_resources::own_values;
 use super::metadata_access::MetadataAccess;
 use coreline_cluster::controller::commands::{ConfigChange, ResourceRef};
-use coreline_config::dynamic_stores::listener_of;
+use coreline_config::dynamic_key_stores::listener_of;
 use coreline_config::{AlterOperation, Scope, alter};
 use coreline_formats::cold::Gather;
 use coreline_formats::error_code::{CommandError, ErrorCode};

@@ -7,7 +7,7 @@ use super::producing::{produce, topic_data};
 use super::rights::allow;
 use super::transactions::{Kind, Producer, complete, load_coordinators, read, stable_offset};
 use coreline_cluster::controller::MetadataRecord;
-use coreline_config::deletion::{PROTECTION, TRASH_MS};
+use coreline_config::topic_protection_and_trash::{PROTECTION, TRASH_MS};
 use coreline_formats::error_code::ErrorCode as E;
 use coreline_formats::protocol::codec::text;
 use coreline_formats::protocol::manage_trash::{LIST, ManageTrashRequest, PURGE, UNDELETE};

@@ -2,7 +2,7 @@
 
 use super::delete_topics::unknown_topic;
 use super::policy_checks::{PolicyCheck, check_policies, shape_of};
-use super::protected_records::Protection;
+use super::protected_topic_retention::Protection;
 use super::{CommandError, ConfigChange, Evaluated, Outcome, ResourceRef, rack_checks};
 use crate::controller::RackSettings;
 use crate::controller::image::ClusterImage;
@@ -10,7 +10,10 @@ use crate::controller::records::{ConfigResource, MetadataRecord};
 use crate::controller::topic_cores::{self, MAX_CORES, SPREADING};
 use coreline_config::client_metrics::{SUBSCRIPTIONS, SUBSCRIPTIONS_MAX};
 use coreline_config::racks::{MIN_RACKS, MIN_RACKS_CAP};
-use coreline_config::{AlterOperation, alter, deletion, dynamic_stores, is_only_for_all_brokers, policy, tiering};
+use coreline_config::{
+    AlterOperation, alter, dynamic_key_stores, is_only_for_all_brokers, tiering, topic_policies,
+    topic_protection_and_trash,
+};
 use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::internal_topics::InternalKind;
@@ -77,9 +80,9 @@ pub(super) fn alter_resource(image: &ClusterImage, change: &ConfigChange) -> Res
     let mut values = alter(change.resource.scope(), own, &change.operations)?;
     let (resource, _) = found?;
     let is_guard = |key: &str| {
-        deletion::GUARDS.contains(&key)
+        topic_protection_and_trash::GUARDS.contains(&key)
             || is_only_for_all_brokers(key)
-            || policy::is_key(key)
+            || topic_policies::is_key(key)
             || coreline_security::roles::SETTINGS.contains(&key)
             || [coreline_config::backup::RESTORING_FROM, MIN_RACKS, MIN_RACKS_CAP, SPREADING].contains(&key)
     };
@@ -92,8 +95,11 @@ pub(super) fn alter_resource(image: &ClusterImage, change: &ConfigChange) -> Res
     rack_checks::check_settings(&change.resource, own, &after)?;
     if let ResourceRef::Topic(name) = &change.resource {
         let is_disabled = tiering::is_enabled(own) && !tiering::is_enabled(&after);
-        if is_disabled && deletion::is_protected(own) {
-            let message = format!("Disabling tiered storage deletes records. {}", deletion::protected_message(name));
+        if is_disabled && topic_protection_and_trash::is_protected(own) {
+            let message = format!(
+                "Disabling tiered storage deletes records. {}",
+                topic_protection_and_trash::protected_message(name)
+            );
             return Err(CommandError::new(ErrorCode::PolicyViolation, message));
         }
         check_tiering(image, name, own, &after)?;
@@ -139,7 +145,7 @@ pub(super) fn check_max_cores(
 /// Checks that key stores and trust stores are set only for one broker, which has checked them.
 fn check_stores(resource: &ResourceRef, values: &[(String, Option<String>)]) -> Result<(), CommandError> {
     let mut set = values.iter().filter(|(_, value)| value.is_some());
-    let Some((key, _)) = set.find(|(key, _)| dynamic_stores::listener_of(key).is_some()) else { return Ok(()) };
+    let Some((key, _)) = set.find(|(key, _)| dynamic_key_stores::listener_of(key).is_some()) else { return Ok(()) };
     if *resource == ResourceRef::Broker(None) {
         let message =
             format!("Cannot update these configs at default cluster level, broker id must be specified: Set({key})");

@@ -6,7 +6,7 @@ use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::object_store;
 use crate::controller::records::MetadataRecord;
 use crate::controller::trash::{Naming, Trashed};
-use coreline_config::deletion::{is_protected, protected_message, trash_ms};
+use coreline_config::topic_protection_and_trash::{is_protected, protected_message, trash_ms};
 use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, TopicId};

@@ -5,7 +5,7 @@ use super::mirrored_topics::new_leader_epochs;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::mirrors::{MirroredTopic, Rewind, SetAside, TopicState};
 use crate::controller::records::MetadataRecord;
-use coreline_config::deletion::is_protected;
+use coreline_config::topic_protection_and_trash::is_protected;
 use coreline_formats::ids::{LeaderEpoch, PartitionId, TopicId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;

@@ -5,7 +5,7 @@ use super::create_partitions::add_partitions;
 use super::create_topics::create_topic;
 use super::mirror_lifecycle::{Changes, refuse};
 use super::policy_checks::shape_of;
-use super::protected_records::Protection;
+use super::protected_topic_retention::Protection;
 use super::{CommandError, Context, MorePartitions, NewTopic, PARTITIONS_PER_COMMAND_MAX};
 use crate::controller::core_placement::Placer;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};

@@ -7,7 +7,7 @@ use crate::controller::default_replicas;
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::leader_racks::LeaderRacks;
 use crate::controller::replica_placement::{candidates, place_preferring};
-use coreline_config::policy::Shape;
+use coreline_config::topic_policies::Shape;
 use coreline_formats::cold::Order;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;

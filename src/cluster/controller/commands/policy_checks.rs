@@ -1,10 +1,10 @@
-//! Applies the cluster's [policies](coreline_config::policy) to commands. The active controller does it, so no API and no
+//! Applies the cluster's [policies](coreline_config::topic_policies) to commands. The active controller does it, so no API and no
 //! node can bypass them.
 
 use super::{Command, CommandError, MirrorCommand, ResourceRef};
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::records::MetadataRecord;
-use coreline_config::policy::{self, Policy, Settings, Shape};
+use coreline_config::topic_policies::{self, Policy, Settings, Shape};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::internal_topics::InternalKind;
 use std::cell::{OnceCell, RefCell};
@@ -39,7 +39,7 @@ pub(super) fn shape_of(topic: &TopicImage) -> Shape<'_> {
 }
 
 impl PolicyCheck {
-    /// Prepares the check. `defaults` are those of [`policy::defaults`] and of
+    /// Prepares the check. `defaults` are those of [`topic_policies::defaults`] and of
     /// [`coreline_config::changes_that_delete_records::defaults_of_file`].
     pub fn new(defaults: Settings) -> Self {
         Self { defaults, ..Self::default() }
@@ -84,7 +84,8 @@ impl PolicyCheck {
         if Self::exempts(after.name) {
             return Ok(());
         }
-        let all = self.policies.get_or_init(|| image.broker_configs.get(&None).map(policy::read).unwrap_or_default());
+        let all =
+            self.policies.get_or_init(|| image.broker_configs.get(&None).map(topic_policies::read).unwrap_or_default());
         let violated = |only_warns: bool| {
             let of_mode = all.iter().filter(|policy| policy.only_warns == only_warns);
             let sentences = of_mode.flat_map(|policy| policy.violations(before, after, &self.defaults));
@@ -140,10 +141,12 @@ impl PolicyCheck {
 /// Checks the policies among the settings of a resource that change from `before` to `after`.
 pub(super) fn check_policies(resource: &ResourceRef, before: &Settings, after: &Settings) -> Result<(), CommandError> {
     let mut keys = before.keys().chain(after.keys());
-    let Some(key) = keys.find(|key| policy::is_key(key) && before.get(*key) != after.get(*key)) else { return Ok(()) };
+    let Some(key) = keys.find(|key| topic_policies::is_key(key) && before.get(*key) != after.get(*key)) else {
+        return Ok(());
+    };
     if *resource != ResourceRef::Broker(None) {
         let message = format!("{key} cannot be set for one broker. Set it as the default of all brokers.");
         return Err(CommandError::new(ErrorCode::InvalidRequest, message));
     }
-    policy::check_all(after).map_err(|why| CommandError::new(ErrorCode::InvalidConfig, why.into_message()))
+    topic_policies::check_all(after).map_err(|why| CommandError::new(ErrorCode::InvalidConfig, why.into_message()))
 }

@@ -1,4 +1,4 @@
-//! Tests that each command about topics meets the policies. The rules themselves are tested in `coreline_config::policy`.
+//! Tests that each command about topics meets the policies. The rules themselves are tested in `coreline_config::topic_policies`.
 
 use super::*;
 use crate::controller::features::{METADATA_VERSION, RELEASE_4_4};
@@ -148,7 +148,10 @@ fn a_mirror_does_not_shorten_the_retention_of_a_protected_copy() {
     let image = &mut governed();
     assert_eq!(result(image, &Command::Mirror("m".into(), MirrorCommand::Create(Box::<Link>::default()))), Ok(()));
     assert_eq!(follow(image, "500"), Ok(()));
-    assert_eq!(set(image, topic("a"), &[(coreline_config::deletion::PROTECTION, "true")], false), Ok(()));
+    assert_eq!(
+        set(image, topic("a"), &[(coreline_config::topic_protection_and_trash::PROTECTION, "true")], false),
+        Ok(())
+    );
     assert_eq!([follow(image, "30"), follow(image, "900")], [REFUSED, Ok(())]);
 }
 

@@ -1,4 +1,4 @@
-//! What the [standing](crate::stalls::verdicts) of a broker means for its partitions. Unlike fencing, a demotion never
+//! What the [standing](crate::stalls::slow_broker_verdicts) of a broker means for its partitions. Unlike fencing, a demotion never
 //! takes a partition offline and never leaves too few replicas in sync, or [too few racks](InSyncRule::may_evict):
 //!
 //! ```text

@@ -3,7 +3,7 @@
 use super::*;
 use crate::controller::features::{METADATA_VERSION, RELEASE_4_4};
 use crate::controller::records::{decode_records, encode_image};
-use coreline_config::deletion::{MIN_FREE_PERCENT, PROTECTION, TRASH_MS};
+use coreline_config::topic_protection_and_trash::{MIN_FREE_PERCENT, PROTECTION, TRASH_MS};
 use coreline_formats::ids::PartitionIndex;
 
 const TIERED: (&str, &str) = ("remote.storage.enable", "true");

@@ -3,7 +3,7 @@
 //! A follower leaves if it has lacked a record for longer than `replica.lag.time.max.ms`. It joins once it has all records
 //! that may have been acknowledged, and those that were there when a replica last left. The controller makes the change.
 //!
-//! A [stalled](crate::stalls::followers) follower leaves as soon as it lacks a record, and does not join during its
+//! A [stalled](crate::stalls::slow_follower_detection) follower leaves as soon as it lacks a record, and does not join during its
 //! probation. Neither applies where the partition [needs it](crate::controller::InSyncRule::may_evict). If it needs
 //! only one of two such followers, the one on probation takes the place of the stalled one.
 

@@ -2,7 +2,7 @@
 //! rests, is decided by [`coreline_cluster::replication::catching_up`].
 //!
 //! It works in rounds. A round has several requests, whose responses continue each other. Beside light clients it has one, unless
-//! the [link is long](coreline_cluster::replication::long_link), and a rest follows. Partitions change their turns and
+//! the [link is long](coreline_cluster::replication::high_latency_links), and a rest follows. Partitions change their turns and
 //! connections only between rounds.
 
 use super::states::FollowState;
@@ -15,7 +15,7 @@ use coreline_cluster::controller::default_replicas::is_growing;
 use coreline_cluster::replication::backlog;
 use coreline_cluster::replication::catching_up::{Behind, Urgency, is_behind};
 use coreline_cluster::replication::following::LogEnd;
-use coreline_cluster::replication::long_link::Link;
+use coreline_cluster::replication::high_latency_links::Link;
 use coreline_formats::ids::PartitionId;
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_formats::protocol::replica_fetch::{ONLY_LIGHT, STREAMING};

@@ -1,7 +1,7 @@
 //! What a shard knows of the stalls of its followers. `stalled_followers` updates it; the ISR checks read it.
 
 use coreline_cluster::stalls::Thresholds;
-use coreline_cluster::stalls::followers::FollowerStandings;
+use coreline_cluster::stalls::slow_follower_detection::FollowerStandings;
 use coreline_formats::ids::BrokerId;
 use coreline_io::sync::Notify;
 use std::cell::{Cell, RefCell};

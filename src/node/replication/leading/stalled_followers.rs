@@ -1,4 +1,4 @@
-//! Finds followers that stall producers, long before `replica.lag.time.max.ms`. [`coreline_cluster::stalls::followers`] decides.
+//! Finds followers that stall producers, long before `replica.lag.time.max.ms`. [`coreline_cluster::stalls::slow_follower_detection`] decides.
 //!
 //! The check visits connections, not partitions, and runs only while records are being replicated.
 
@@ -7,7 +7,7 @@ use crate::replication::common::is_in_sync;
 use crate::replication::sessions::FollowerSession;
 use coreline_cluster::controller::commands::IsrChange;
 use coreline_cluster::stalls::Standing;
-use coreline_cluster::stalls::followers::Process;
+use coreline_cluster::stalls::slow_follower_detection::Process;
 use coreline_formats::ids::{BrokerId, PartitionId};
 use std::rc::Rc;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 
 use super::certificate_files::{Versions, check_regular_files, read_files, versions};
 use coreline_config::BrokerConfig;
-use coreline_config::dynamic_stores::StoreUse;
+use coreline_config::dynamic_key_stores::StoreUse;
 use coreline_config::keys::SSL_ALLOW_DN_CHANGES;
 use coreline_formats::{Error, failure};
 use coreline_security::distinguished_name::subject;

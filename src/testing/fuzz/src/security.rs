@@ -3,7 +3,7 @@
 use coreline_cluster::controller::MetadataRecord;
 use coreline_cluster::controller::commands::{QuotaAlteration, ScramAlteration, SecurityCommand};
 use coreline_cluster::controller::security::SecurityChange;
-use coreline_config::policy;
+use coreline_config::topic_policies;
 use coreline_node::security::tls::fuzz_client_hello;
 use coreline_security::acl_binding::{Acl, AclFilter, Operation, PatternFilter, PatternKind, Permission, ResourceKind};
 use coreline_security::certificate_authority::Authority;
@@ -37,12 +37,12 @@ pub(crate) fn texts(data: &[u8]) {
         assert_eq!(JaasEntry::parse(&written), Ok(entry));
     }
     let (key, value) = text.split_once('=').unwrap_or(("coreline.policy.p.retention.ms", text));
-    if policy::check(key, value).is_ok() {
+    if topic_policies::check(key, value).is_ok() {
         let settings =
             [("coreline.policy.p.prefixes", "*"), (key, value)].map(|(key, value)| (key.into(), value.into())).into();
-        let topic = policy::Shape { name: "t", partitions: 1, replicas: 1, settings: &settings };
-        let is_content = |one: &policy::Policy| one.violations(Some(topic), topic, &settings).is_empty();
-        assert!(policy::read(&settings).iter().all(is_content), "a topic may stay as it is");
+        let topic = topic_policies::Shape { name: "t", partitions: 1, replicas: 1, settings: &settings };
+        let is_content = |one: &topic_policies::Policy| one.violations(Some(topic), topic, &settings).is_empty();
+        assert!(topic_policies::read(&settings).iter().all(is_content), "a topic may stay as it is");
     }
     let opened = Keyring::read(&|_| Some("a".repeat(32))).expect("a key").decrypt(&Place::of_setting(2, "s"), data);
     assert!(opened.is_err() || opened.is_ok_and(|plain| plain.is(data)), "nobody can make up an encrypted value");

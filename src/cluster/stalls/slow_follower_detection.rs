@@ -14,7 +14,7 @@
 //! The stall of one follower is no excuse for the next: what it has needed counts only for a follower that has also stalled
 //! lately. Then both are slow alike.
 
-use super::probation::Probation;
+use super::isr_rejoin_probation::Probation;
 use super::slowest::{COUNTS_FOR_MAX, Slowest};
 use super::{Standing, Thresholds, lower_median};
 use coreline_formats::ids::BrokerId;
