@@ -25,7 +25,7 @@ use coreline_node::net::on_behalf::Asker;
 use coreline_node::net::request_memory::RequestMemory;
 use coreline_node::peers::PeerError;
 use coreline_node::security::ServerSecurity;
-use coreline_node::security::disconnections::Disconnections;
+use coreline_node::security::http_session_disconnects::Disconnections;
 use coreline_node::security::password_guard::PasswordGuard;
 use coreline_node::security::quota_usage::{KnownQuotas, Received, Usage};
 use coreline_security::{Identity, Rights};

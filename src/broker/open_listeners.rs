@@ -4,7 +4,7 @@
 use coreline_config::{BrokerConfig, Endpoint, ListenerId};
 use coreline_io::{IoError, IoErrorKind, ListenOptions, Listener, Runtime};
 use coreline_node::cores::core_brokers::{CORES_LISTENER, CoreBrokers};
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use coreline_node::net::listener::OpenListener;
 use coreline_shards::ShardId;
 use std::net::{SocketAddr, TcpListener, ToSocketAddrs};

@@ -56,7 +56,7 @@ use coreline_node::cores::connection_hand_over::{Arrivals, ConnectionMover};
 use coreline_node::cores::connection_spreading::LoadBoard;
 use coreline_node::cores::connection_steering::SteeringRules;
 use coreline_node::cores::messages::{BrokerMesh, Event, Reply, Request};
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use coreline_node::metrics::RoutingCounts;
 use coreline_node::net::connection::ConnectionLimits;
 use coreline_node::net::listener::{ListenerOptions, OpenListener};

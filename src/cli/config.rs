@@ -19,7 +19,7 @@ use crate::client_security;
 use cluster_facts::{ClusterFacts, TIMEOUT};
 use coreline_client::ClusterAccess;
 use coreline_config::{Explained, Origin, Override, Unused, unused_settings};
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use load::{Loaded, is_formatted};
 use node_settings::NodeSettings;
 use preview::Preview;

@@ -24,7 +24,7 @@ use coreline_io::linux::{
     Backend, HostProblem, LinuxOptions, Polling, ZeroCopy, check_directory, expect_growth, give_back_freed_memory,
     keep_freed_memory, raise_open_files,
 };
-use coreline_node::fatal::{ExitReason, end_process};
+use coreline_node::exit_codes::{ExitReason, end_process};
 use coreline_node::peers::NameLookups;
 use coreline_shards::threads::{ShardsError, ShardsOptions};
 use coreline_shards::{Blocking, CoreSelection, ShutdownHandle, install_panic_hook, signals, standard_error};

@@ -4,7 +4,7 @@ use super::error::with_advice;
 use super::node::Node;
 use super::published_images::Publisher;
 use coreline_cluster::controller::metadata_lag::MetadataLag;
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;

@@ -34,7 +34,7 @@ use coreline_cluster::controller::records::{MetadataRecord, decode_records};
 use coreline_cluster::controller::salvage::Salvage;
 use coreline_config::BrokerConfig;
 use coreline_io::{BLOCK, File, IoError, IoErrorKind, IoResult, OpenOptions, Runtime};
-use coreline_node::fatal::salvage_command;
+use coreline_node::exit_codes::salvage_command;
 use raft::eraftpb::{Entry, HardState};
 use std::path::{Path, PathBuf};
 

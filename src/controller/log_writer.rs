@@ -5,7 +5,7 @@ use coreline_cluster::controller::raft_node::Persist;
 use coreline_cluster::stalls::write_times::WriteTimes;
 use coreline_io::sync::{Notify, OneshotSender, oneshot};
 use coreline_io::{IoErrorKind, IoResult, Runtime};
-use coreline_node::fatal::{ExitReason, FatalHandler};
+use coreline_node::exit_codes::{ExitReason, FatalHandler};
 use futures_util::future::select;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

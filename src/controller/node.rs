@@ -16,7 +16,7 @@ use coreline_config::{BrokerConfig, keys};
 use coreline_formats::ids::BrokerId;
 use coreline_io::sync::Notify;
 use coreline_io::{Runtime, TaskGroup, within};
-use coreline_node::fatal::FatalHandler;
+use coreline_node::exit_codes::FatalHandler;
 use futures_util::future::select;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::pin::pin;

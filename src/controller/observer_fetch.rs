@@ -13,7 +13,7 @@ use coreline_cluster::controller::raft_wire::decode_message;
 use coreline_cluster::controller::voters::Voter;
 use coreline_config::Endpoint;
 use coreline_formats::error_code::ErrorCode;
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use coreline_node::peers::PeerError;
 use coreline_pacing::backoff::Backoff;
 use futures_util::stream::{self, StreamExt};

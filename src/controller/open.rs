@@ -34,7 +34,7 @@ use coreline_config::{BrokerConfig, keys};
 use coreline_io::{Runtime, TaskGroup};
 use coreline_jobs::Jobs;
 use coreline_node::controller_handle::ControllerHandle;
-use coreline_node::fatal::FatalHandler;
+use coreline_node::exit_codes::FatalHandler;
 use std::cell::RefCell;
 use std::path::Path;
 use std::rc::Rc;

@@ -24,7 +24,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_io::sync::Notify;
 use coreline_io::{IoErrorKind, IoResult, Monotonic};
 use coreline_jobs::Rounds;
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use coreline_store::remove_outdated_notes;
 use leadership_after_data_loss::Risk;
 use std::cell::{Cell, RefCell};

@@ -18,7 +18,7 @@ use coreline_cluster::controller::raft_node::{
 use coreline_cluster::controller::records::{decode_records, encode_records};
 use coreline_cluster::controller::{ClusterImage, MetadataRecord};
 use coreline_io::sync::{Notify, OneshotReceiver, OneshotSender, Semaphore, oneshot};
-use coreline_node::fatal::{ExitReason, FatalHandler};
+use coreline_node::exit_codes::{ExitReason, FatalHandler};
 use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
 use std::rc::Rc;

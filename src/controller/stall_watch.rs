@@ -13,7 +13,7 @@ use coreline_cluster::stalls::self_check::{CoreSample, Report, SelfCheck, Sympto
 use coreline_io::Monotonic;
 use coreline_io::sync::Notify;
 use coreline_node::cores::messages::{Reply, Request};
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use coreline_shards::ShardId;
 use coreline_shards::activity::Activity;
 use futures_util::future::{LocalBoxFuture, select};
@@ -108,7 +108,7 @@ impl StallWatch {
     pub(super) async fn watch_stalls(&self) {
         let (replica, thresholds) = (Rc::clone(self.node.replica()), self.node.thresholds());
         let (mut check, mut open) = (SelfCheck::new(thresholds), OpenChecks::default());
-        let lease_duration = coreline_node::lease::duration(&self.node.config);
+        let lease_duration = coreline_node::leader_lease::duration(&self.node.config);
         let mut had_findings = false;
         loop {
             let next = self.node.runtime.now().plus(thresholds.check_interval());

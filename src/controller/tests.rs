@@ -18,7 +18,7 @@ use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_io::sim::{CrashKind, DiskOp, SimNode, SimOptions, SimRng, SimWorld, exit_node, run_seeds};
 use coreline_io::{Runtime, TaskGroup};
 use coreline_node::controller_handle::ControllerHandle;
-use coreline_node::fatal::{ExitReason, FatalHandler};
+use coreline_node::exit_codes::{ExitReason, FatalHandler};
 use coreline_node::peers::NameLookups;
 use coreline_shards::Blocking;
 use futures_util::future::{join, join_all};

@@ -3,7 +3,7 @@
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId};
 use coreline_node::Shard;
-use coreline_node::lease::IN_DOUBT;
+use coreline_node::leader_lease::IN_DOUBT;
 use coreline_store::{Acks, Append, AppendError, AppendOrigin, Appended, MirroredBatches, ReadError};
 use futures_util::future::TryFutureExt;
 

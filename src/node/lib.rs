@@ -19,15 +19,15 @@
 //! | `feature` | what a feature, such as mirrors or share groups, implements |
 //! | `metrics` | what one core counts |
 //! | `advertised_brokers` | which brokers clients are told, and at which addresses |
-//! | `lease` | whether this broker can be sure that it still leads a partition |
+//! | `leader_lease` | whether this broker can be sure that it still leads a partition |
 //! | `write_refusals` | why a topic refuses a writer, and which partitions refuse writes with `acks=all` |
-//! | `objective` | throttles heavy producers, so that light ones meet the latency objective |
+//! | `latency_objective` | throttles heavy producers, so that light ones meet the latency objective |
 //! | `producer_id_throttle` | delays new producer IDs while the node remembers too many |
 //! | `move_pace` | keeps the copies of the balancer's moves to their rate |
-//! | `first_copies` | the replicas that have not been in sync since they were empty |
+//! | `incomplete_new_replicas` | the replicas that have not been in sync since they were empty |
 //! | `long_work` | runs long computations on helper threads |
 //! | `logging_rate_limit` | rate limit for log messages |
-//! | `fatal` | exit codes |
+//! | `exit_codes` | exit codes |
 //!
 //! `src/testing/tidy.rs` holds the table of imports that are allowed between them.
 //!
@@ -42,7 +42,7 @@
 //! | state | protected by | in `src` |
 //! | --- | --- | --- |
 //! | the model of a disk | atomics, a tried mutex | `store/shared/shared_disk.rs` |
-//! | the latency objective | a tried mutex | `node/objective.rs` |
+//! | the latency objective | a tried mutex | `node/latency_objective.rs` |
 //! | the use of quotas | a mutex for each part of the clients | `node/security/quota_ledger.rs` |
 //! | the permit to exceed request memory | an atomic flag | `node/net/request_memory.rs` |
 //! | rates of copies and compaction | atomics | `pacing/rate_limiter.rs` |
@@ -52,7 +52,7 @@
 //! | certificates, keys, tokens, wrong passwords, limits on log lines | mutexes | `node/security` |
 //! | addresses of other nodes | a mutex | `node/peers/name_lookups.rs` |
 //! | audit events | a lock-free queue, tried mutexes | `audit/queue.rs` |
-//! | the replicas that are copied from nothing | mutexes | `node/first_copies.rs` |
+//! | the replicas that are copied from nothing | mutexes | `node/incomplete_new_replicas.rs` |
 //! | the disk of each replica | mutexes | `node/disks` |
 //! | compaction memory, waiting deletions, startup checkpoints | mutexes | `store/shared` |
 //!
@@ -66,18 +66,18 @@ pub mod coordinator;
 pub mod cores;
 pub mod disks;
 pub mod dispatch;
-pub mod fatal;
+pub mod exit_codes;
 pub mod feature;
 pub mod fetch;
-pub mod first_copies;
 mod forward;
-pub mod lease;
+pub mod incomplete_new_replicas;
+pub mod latency_objective;
+pub mod leader_lease;
 pub mod logging_rate_limit;
 pub mod long_work;
 pub mod metrics;
 pub mod move_pace;
 pub mod net;
-pub mod objective;
 pub mod peers;
 pub mod produce;
 pub mod producer_id_throttle;

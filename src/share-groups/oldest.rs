@@ -15,7 +15,7 @@ use coreline_formats::log::batch::{RecordBatchHeader, for_each_record};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
 use coreline_io::Monotonic;
 use coreline_node::Shard;
-use coreline_node::metrics::skips::number_of;
+use coreline_node::metrics::records_missed_by_readers::number_of;
 use coreline_store::{Isolation, Outlook, ReadRequest, ReadResult};
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -24,7 +24,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Why the process must stop: durability is in doubt. `node/fatal.rs` has the exit codes.
+/// Why the process must stop: durability is in doubt. `node/exit_codes.rs` has the exit codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum FatalReason {
     /// A write to the journal failed for another reason than a full disk.

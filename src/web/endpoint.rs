@@ -10,7 +10,7 @@ use super::server::Site;
 use bytes::Bytes;
 use coreline_broker::http_link::HttpLink;
 use coreline_broker::metrics::EndpointPage;
-use coreline_broker::metrics::busy_cores::SilentCore;
+use coreline_broker::metrics::liveness_of_busy_cores::SilentCore;
 use coreline_config::BrokerConfig;
 use coreline_monitoring::metrics::http::{OK, Reader, Resource, resource_at};
 use futures_util::future::{Either, LocalBoxFuture, select};

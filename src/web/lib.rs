@@ -53,7 +53,7 @@ use coreline_config::BrokerConfig;
 use coreline_formats::Error;
 use coreline_io::blocking::with_thread_advice;
 use coreline_io::{Monotonic, give_way};
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use endpoint::MetricsSite;
 use proxy::ProxySite;
 use server::Server;

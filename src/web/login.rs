@@ -18,7 +18,7 @@ use coreline_cluster::controller::security::SecurityImage;
 use coreline_config::{BrokerConfig, keys};
 use coreline_node::net::on_behalf::Asker;
 use coreline_node::security::audit;
-use coreline_node::security::disconnections::{Disconnections, LoginMark};
+use coreline_node::security::http_session_disconnects::{Disconnections, LoginMark};
 use coreline_node::security::limited_log::LimitedLog;
 use coreline_node::security::missing_claim_log::MissingClaimLog;
 use coreline_node::security::password_guard::{PasswordGuard, WITHHELD};

@@ -26,7 +26,7 @@ use coreline_node::Shard;
 use coreline_node::coordinator::transactions::Transactions;
 use coreline_node::cores::messages::{FeatureMessage, ShardCall};
 use coreline_node::feature::{self, Feature, Waits};
-use coreline_node::lease::IN_DOUBT;
+use coreline_node::leader_lease::IN_DOUBT;
 use coreline_node::metrics::{ShardReport, Steps};
 use coreline_node::net::Close;
 use coreline_node::net::request_memory::RequestMemory;

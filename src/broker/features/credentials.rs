@@ -1,8 +1,8 @@
 //! Reports the state of the [encryption of credentials](coreline_cluster::controller::credential_encryption) as a job and in
 //! metrics, and the numbers of wrong passwords.
 
-mod certificates;
-mod dynamic_stores;
+mod certificate_expiry_warning;
+mod unusable_key_stores;
 
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::credential_encryption::{Census, Credential, credentials, dissenters};
@@ -72,10 +72,10 @@ impl Feature for Credentials {
         let shard = &self.shard;
         if shard.id.0 == 0 {
             if !shard.config.store_uses().is_empty() {
-                shard.spawn_until_shutdown("watch the dynamic stores", dynamic_stores::watch(Rc::clone(shard)));
+                shard.spawn_until_shutdown("watch the dynamic stores", unusable_key_stores::watch(Rc::clone(shard)));
             }
             // Also on a node without TLS, because a mirror may have a certificate.
-            shard.spawn_until_shutdown("watch the certificates", certificates::watch(Rc::clone(shard)));
+            shard.spawn_until_shutdown("watch the certificates", certificate_expiry_warning::watch(Rc::clone(shard)));
             shard.spawn_until_shutdown("watch the credentials", Rc::clone(&self).run());
         }
     }

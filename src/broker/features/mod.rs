@@ -15,7 +15,7 @@ pub(crate) mod tiering;
 pub(crate) mod topic_cores;
 pub(crate) mod trash;
 
-use crate::disks::{departed_replicas, forecast, losses};
+use crate::disks::{departed_replicas, disk_full_forecast, outage_loss_warnings};
 use coreline_node::Shard;
 use coreline_node::dispatch::ShardCoordinators;
 use coreline_node::feature::Features;
@@ -41,8 +41,8 @@ pub(crate) fn start(shard: &Rc<Shard>, coordinators: &ShardCoordinators) -> Feat
         departed_replicas::plug(shard),
         schema_registry::plug(shard),
         coreline_scrub::plug(shard),
-        forecast::plug(shard),
-        losses::plug(shard),
+        disk_full_forecast::plug(shard),
+        outage_loss_warnings::plug(shard),
         producer_limit::plug(shard),
     ])
 }

@@ -1,7 +1,7 @@
 //! AddRaftVoter: gives a controller that has caught up a vote on the metadata (KIP-853).
 
 use super::support::metadata_access::MetadataAccess;
-use super::support::quorum_voters::{NamedVoter, address, change_within, check_quorum, new_voter, warning};
+use super::support::voter_change_checks::{NamedVoter, address, change_within, check_quorum, new_voter, warning};
 use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::node_messages::QuorumCall;
 use coreline_formats::protocol::codec::text;

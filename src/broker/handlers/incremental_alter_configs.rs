@@ -5,7 +5,7 @@ use super::support::config_resources::{
     BROKER_LOGGER, changed_resource, check_change, own_values, repeated, validate_change,
 };
 use super::support::metadata_access::MetadataAccess;
-use super::support::{broker_loggers, store_changes};
+use super::support::{broker_loggers, key_store_changes};
 use coreline_cluster::controller::commands::{ConfigChange, ResourceRef};
 use coreline_cluster::controller::{Command, CommandError, Outcome};
 use coreline_config::share_keys::DEAD_LETTER_TOPIC;
@@ -80,7 +80,7 @@ pub(super) async fn commit(
 ) -> Vec<Result<(), CommandError>> {
     for one in &mut checked {
         if let Ok(change @ ConfigChange { resource: ResourceRef::Broker(Some(_)), .. }) = &*one
-            && let Err(error) = Box::pin(store_changes::check(node, change)).await
+            && let Err(error) = Box::pin(key_store_changes::check(node, change)).await
         {
             *one = Err(error);
         }
@@ -97,14 +97,14 @@ pub(super) async fn commit(
     };
     // A broker that has just been cut off goes on dropping the group's records until its lease ends.
     if must_reach_all && submitted.is_ok() && node.image().brokers.keys().any(|id| *id != node.node_id()) {
-        node.runtime.sleep(coreline_node::lease::duration(node.config)).await;
+        node.runtime.sleep(coreline_node::leader_lease::duration(node.config)).await;
     }
     let mut results = submitted.map(Vec::into_iter);
     let outcome = |change: Result<ConfigChange, CommandError>| {
         let change = change?;
         results.as_mut().map_err(|error| error.clone())?.next().expect("one outcome for each change")?;
         if !validate_only && matches!(change.resource, ResourceRef::Broker(_)) {
-            store_changes::reload(node, &change);
+            key_store_changes::reload(node, &change);
             warn_of_unused(change);
         }
         Ok(())

@@ -2,7 +2,7 @@
 //! and the client's rights allow that. Clients do not learn whether topics exist that they may not describe. There may be a
 //! million partitions, so other requests are served in between.
 
-use super::support::missing_topics::MissingTopics;
+use super::support::auto_topic_creation::MissingTopics;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_cluster::settings::cluster_values;
 use coreline_config::keys;

@@ -122,8 +122,8 @@ use coreline_security::acl_binding::Operation;
 use futures_util::future::LocalBoxFuture;
 use init_producer_id::ProducerIds;
 use std::rc::Rc;
+use support::auto_topic_creation::MissingTopics;
 use support::metadata_access::MetadataAccess;
-use support::missing_topics::MissingTopics;
 
 /// All that handles the requests of one shard. Lives as long as the shard.
 #[derive(Debug)]

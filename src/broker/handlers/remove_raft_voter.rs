@@ -1,7 +1,7 @@
 //! RemoveRaftVoter: takes the vote on the metadata from a controller (KIP-853).
 
 use super::support::metadata_access::MetadataAccess;
-use super::support::quorum_voters::{NamedVoter, check_quorum, warning};
+use super::support::voter_change_checks::{NamedVoter, check_quorum, warning};
 use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::node_messages::QuorumCall;
 use coreline_formats::protocol::codec::text;

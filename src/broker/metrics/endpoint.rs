@@ -1,9 +1,9 @@
 //! Produces the pages of metrics and the results of health checks, on shard 0, in the background task group, from the
 //! moment the node starts until it has stopped. HTTP is the job of `src/web`, which sends [`Question`]s from its threads.
 
-use super::busy_cores::{self, SilentCore};
 use super::http_queries::{EndpointPage, Question};
 use super::isr_change_counts::History;
+use super::liveness_of_busy_cores::{self, SilentCore};
 use super::node_health_checks::{Problem, RESPONSE_MAX, problems_of_broker, problems_of_cores, problems_of_node};
 use super::node_report::{NodeReport, ProcessUsage};
 use super::page_source::PageSource;
@@ -79,7 +79,7 @@ impl Serving {
             let core = |problem| if let Problem::StoppedCore(core) = problem { Some(core) } else { None };
             silent.extend(problems_of_cores(&broker.shard).await.into_iter().filter_map(core));
         }
-        busy_cores::note_responses(|core| !silent.contains(&core));
+        liveness_of_busy_cores::note_responses(|core| !silent.contains(&core));
         silent
     }
 

@@ -13,13 +13,12 @@
 //! | `absent_brokers` | which brokers count as gone |
 //! | `endpoint`, `rolling_restart_check` | responses to scrapes and health checks; whether the node is ready |
 //! | `node_health_checks` | what is wrong with this node: a stopped core, a hung or full disk, fencing |
-//! | `busy_cores` | whether a core that does not respond is only busy |
+//! | `liveness_of_busy_cores` | whether a core that does not respond is only busy |
 //! | `stuck_jobs` | collects the stuck jobs of all shards |
 //! | `http_queries` | what the HTTP side of the node asks the endpoint |
 //! | `page_source` | the page, for request handlers |
 
 mod absent_brokers;
-pub mod busy_cores;
 mod core_connections;
 mod core_traffic;
 pub(crate) mod endpoint;
@@ -27,6 +26,7 @@ mod fair_share;
 mod gather;
 mod http_queries;
 mod isr_change_counts;
+pub mod liveness_of_busy_cores;
 mod node_health_checks;
 mod node_report;
 mod page_source;

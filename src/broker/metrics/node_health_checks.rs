@@ -32,7 +32,7 @@ pub enum Problem {
     HungDisk,
     /// The metadata say that this broker is fenced.
     Fenced,
-    /// The leadership of a partition is [in doubt](coreline_node::lease).
+    /// The leadership of a partition is [in doubt](coreline_node::leader_lease).
     CutOff,
     /// Writes are refused for lack of blocks, inodes or quota.
     FullDisk,

@@ -22,7 +22,7 @@ use coreline_io::{IoErrorKind, IoResult, Runtime, TaskGroup, within};
 use coreline_jobs::Rounds;
 use coreline_node::Shard;
 use coreline_node::controller_handle::ControllerHandle;
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use coreline_node::peers::Peers;
 use coreline_node::security::outgoing::Outgoing;
 use futures_util::future::join_all;

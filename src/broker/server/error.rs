@@ -6,7 +6,7 @@ use coreline_controller::ControllerError;
 use coreline_formats::Error;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_io::{IoError, IoErrorKind};
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use coreline_store::StoreError;
 
 /// Why a node did not start or cannot go on. The process ends with the exit code of the reason.

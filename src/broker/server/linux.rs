@@ -1,7 +1,7 @@
 //! Runs a node on the threads of a real machine.
 
 use super::{Node, ServerError, run_shard};
-use crate::metrics::busy_cores;
+use crate::metrics::liveness_of_busy_cores;
 use coreline_formats::cold::Gather;
 use coreline_node::cores::messages::BrokerMesh;
 use coreline_shards::activity::{Activity, CpuClock};
@@ -25,7 +25,7 @@ pub fn run(options: ShardsOptions, mut node: Node) -> Result<(), ShardsError<Ser
     tracing::info!(?cores, ?numa_nodes, "starting the shards");
     threads::run(options, move |ctx: ShardContext<BrokerMesh>| {
         Activity::own().set_cpu_clock(own_cpu_clock());
-        busy_cores::register(ctx.shard, Activity::own());
+        liveness_of_busy_cores::register(ctx.shard, Activity::own());
         run_shard(ctx, node.clone())
     })
 }

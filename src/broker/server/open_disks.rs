@@ -9,7 +9,7 @@ use coreline_formats::ids::BrokerId;
 use coreline_io::Runtime;
 use coreline_node::cores::messages::BrokerMesh;
 use coreline_node::disks::{self, Disks};
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use coreline_shards::ShardContext;
 use std::sync::Arc;
 

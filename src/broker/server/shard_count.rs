@@ -12,7 +12,7 @@ use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_node::apply_image::partition_spec;
 use coreline_node::controller_handle::ControllerHandle;
 use coreline_node::cores::messages::BrokerMesh;
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use coreline_shards::ShardContext;
 use coreline_store::{LogStore, PartitionSpec, StartupReads, StoreOptions};
 use std::sync::Arc;

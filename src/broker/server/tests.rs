@@ -6,7 +6,7 @@ use coreline_io::IoErrorKind;
 use coreline_io::sim::{DiskOp, SimNode, SimOptions, SimWorld};
 use coreline_monitoring::metrics::Format;
 use coreline_monitoring::metrics::http::{OK, Resource};
-use coreline_node::fatal::FatalHandler;
+use coreline_node::exit_codes::FatalHandler;
 use coreline_shards::sim::{SimShards, start};
 use std::cell::RefCell;
 use std::path::Path;

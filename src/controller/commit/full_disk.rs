@@ -5,7 +5,7 @@ use crate::command_queue::{NotDone, Waiting, Work};
 use coreline_cluster::controller::{Command, CommandError};
 use coreline_formats::error_code::ErrorCode;
 use coreline_io::IoErrorKind;
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 
 impl Committer {
     /// Makes room on the disk, so that a full one is noticed before anything is proposed.

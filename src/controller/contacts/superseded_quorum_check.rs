@@ -6,7 +6,7 @@ use coreline_cluster::controller::node_messages::{NodeRequest, NodeResponse};
 use coreline_cluster::controller::quorum_recovery::is_superseded;
 use coreline_cluster::controller::raft_node::RaftNode;
 use coreline_config::Endpoint;
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use futures_util::future::join_all;
 use std::time::Duration;
 

@@ -4,7 +4,7 @@ use super::Quorum;
 use crate::node::FULL_DISK_RETRY;
 use coreline_cluster::controller::raft_node::{ELECTION_TICKS, Input, RaftNode};
 use coreline_io::IoErrorKind;
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use std::rc::Rc;
 
 /// The disk of a leader hangs if for this many ticks it has not stored what most other voters have stored: by default,

@@ -3,7 +3,7 @@
 use super::OwnBroker;
 use coreline_cluster::controller::{Command, Outcome};
 use coreline_config::keys;
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use futures_util::future::{Either, select};
 use std::pin::pin;
 use std::rc::Rc;

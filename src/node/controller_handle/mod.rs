@@ -2,7 +2,7 @@
 
 mod audited_commands;
 mod change_log;
-mod leaving;
+mod controlled_shutdown_wait;
 mod security_change_log;
 
 use crate::cores::messages::{BrokerMesh, Reply, Request};

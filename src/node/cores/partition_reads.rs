@@ -3,7 +3,7 @@
 use super::messages::{PartitionRead, ShardRead};
 use super::pauses::Pauses;
 use crate::Shard;
-use crate::lease::IN_DOUBT;
+use crate::leader_lease::IN_DOUBT;
 use coreline_formats::error_code::ErrorCode;
 use coreline_io::Monotonic;
 use coreline_store::{DiskWaits, ReadError, ReadRequest};

@@ -9,7 +9,7 @@ use super::partition_reads::read_here;
 use super::pauses::Pauses;
 use crate::Shard;
 use crate::disks::Stores;
-use crate::lease::IN_DOUBT;
+use crate::leader_lease::IN_DOUBT;
 use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{Offset, PartitionId};

@@ -2,7 +2,7 @@
 
 use super::log_dir::{LogDir, Trouble};
 use super::placement_records::Placements;
-use crate::fatal::{ExitReason, FatalHandler};
+use crate::exit_codes::{ExitReason, FatalHandler};
 use coreline_cluster::disks::disk_placement::{Candidate, choose};
 use coreline_cluster::disks::placement_file::Placement;
 use coreline_formats::ids::PartitionId;

@@ -6,7 +6,7 @@
 use super::failure_detection::Comparison;
 use super::move_progress::MoveProgress;
 use super::node_disks::{DirectoryName, Disks};
-use crate::fatal::ExitReason;
+use crate::exit_codes::ExitReason;
 use coreline_cluster::disks::directory_id_matching::Presence;
 use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;

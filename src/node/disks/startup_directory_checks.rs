@@ -6,7 +6,7 @@ use super::log_dir::{LogDir, Trouble, absolute};
 use super::node_disks::{Disks, RecordAtStartup};
 use super::placement_records::Placements;
 use super::space::disk_space;
-use crate::fatal::{ExitReason, FatalHandler};
+use crate::exit_codes::{ExitReason, FatalHandler};
 use coreline_cluster::controller::format::METADATA_DIRECTORY;
 use coreline_cluster::controller::meta_properties::{MetaProperties, check_owner, new_id};
 use coreline_cluster::controller::voters::parse_directory_id;

@@ -17,7 +17,7 @@ use super::copy::{FutureReplica, remove_directory, rename_aside, unless_missing}
 use super::log_dir::Trouble;
 use super::node_disks::Disks;
 use super::startup_directory_checks::{Refusal, has_journals};
-use crate::fatal::ExitReason;
+use crate::exit_codes::ExitReason;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::disks::FUTURE_DIRECTORY;
 use coreline_cluster::disks::directory_id_matching::Presence;

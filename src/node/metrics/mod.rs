@@ -8,14 +8,14 @@ mod core_load;
 pub mod feature_report;
 mod latencies;
 mod meters;
+pub mod records_missed_by_readers;
 mod shard_report;
-pub mod skips;
 mod steps;
 
 pub use core_load::{core_load, signed};
 pub use feature_report::{FeatureReport, Metrics};
 pub use latencies::{Latencies, RequestInfo};
 pub use meters::{Meters, OpenConnections, RoutingCounts, TopicFetches};
+pub use records_missed_by_readers::Skips;
 pub use shard_report::{CoreLoad, CoreTraffic, HandlerStats, ShardReport};
-pub use skips::Skips;
 pub use steps::Steps;

@@ -4,7 +4,7 @@ use super::disconnect_detection::Presence;
 use super::share_session::ShareSession;
 use super::timeline::RequestClient;
 use crate::cores::connection_steering::Touched;
-use crate::objective::HeavyUse;
+use crate::latency_objective::HeavyUse;
 use crate::security::audit;
 use crate::security::quota_usage::Usage;
 use crate::security::sasl_gate::LoggedIn;

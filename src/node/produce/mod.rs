@@ -5,8 +5,8 @@
 //! first batch of a transaction waits before that, for its coordinator.
 
 mod batch_memory;
+mod light_or_heavy_producer;
 mod out_of_order_sequence;
-mod producer_weight;
 mod schema_writes;
 mod small_map;
 mod transactions;
@@ -42,8 +42,8 @@ use coreline_security::{Resource, Rights};
 use coreline_shards::{CallPermit, PostPermit, ShardId};
 use coreline_store::{Acks, CommitTimes, Committed, UntilCommitted};
 use futures_util::future::LocalBoxFuture;
+use light_or_heavy_producer::Weight;
 use out_of_order_sequence::GapCheck;
-use producer_weight::Weight;
 use schema_writes::{SchemaBatches, record_after};
 use small_map::SmallMap;
 use smallvec::SmallVec;

@@ -42,7 +42,7 @@ pub(super) fn spawn(shard: &Rc<Shard>, name: &'static str, task: impl Future<Out
 /// The settings that each request of a follower needs. They do not change while a node runs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FetchSettings {
-    /// `replica.fetch.wait.max.ms`, but at most a quarter of a session. A fetch [proves leadership](crate::lease) for at most half
+    /// `replica.fetch.wait.max.ms`, but at most a quarter of a session. A fetch [proves leadership](crate::leader_lease) for at most half
     /// a session, and the next one of an idle follower must arrive before then.
     pub(super) wait_ms: i32,
     /// `replica.fetch.max.bytes`.

@@ -225,7 +225,7 @@ impl Replication {
         spawn(&self.shard, "lead again", async move { leader.tell_store_again(id).await });
     }
 
-    /// Returns true if the leadership of some partition of this shard is [in doubt](crate::lease).
+    /// Returns true if the leadership of some partition of this shard is [in doubt](crate::leader_lease).
     pub fn may_be_replaced(&self) -> bool {
         self.leader.may_be_replaced()
     }

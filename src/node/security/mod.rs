@@ -7,7 +7,7 @@
 //! | `sasl_gate` | keeps requests back until their client has authenticated by SASL |
 //! | `shared_authentication_state` | what the logins of all connections share |
 //! | `password_guard` | slows and counts wrong passwords |
-//! | `disconnections` | ends the sessions and streams of a user at the HTTP side |
+//! | `http_session_disconnects` | ends the sessions and streams of a user at the HTTP side |
 //! | `limited_log` | a few lines in the log for what anybody can cause, such as failed logins |
 //! | `missing_claim_log` | warns of access tokens without the claim for groups |
 //! | `issuer_keys` | the keys of identity providers, which check access tokens |
@@ -23,7 +23,7 @@
 
 mod access_tokens;
 pub mod audit;
-pub mod disconnections;
+pub mod http_session_disconnects;
 pub mod issuer_keys;
 pub(super) mod kerberos;
 pub mod limited_log;
@@ -91,7 +91,7 @@ pub struct ServerSecurity {
     /// That of the HTTP side, only for its numbers.
     http_passwords: OnceLock<PasswordGuard>,
     /// Ends logins at the HTTP side, if the node has one.
-    pub http_logins: OnceLock<disconnections::Disconnections>,
+    pub http_logins: OnceLock<http_session_disconnects::Disconnections>,
     /// Names clients whose connections were closed because of what they had sent.
     closed: LimitedLog,
     /// What the clients have used of their quotas.

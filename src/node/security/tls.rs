@@ -3,7 +3,7 @@
 //! | file | job |
 //! | --- | --- |
 //! | `certificate_files` | reads certificates and keys, and notices new ones |
-//! | `store_change` | checks stores before they become dynamic settings, and afterwards |
+//! | `key_store_change_check` | checks stores before they become dynamic settings, and afterwards |
 //! | `node_certificates` | refuses a certificate that other nodes would reject |
 //! | `expiry_watch` | knows when the certificates expire |
 //! | `handshake` | completes handshakes on helper threads |
@@ -20,12 +20,12 @@ mod established_session;
 mod expiry_watch;
 mod fuzz;
 mod handshake;
+mod key_store_change_check;
 mod negotiation;
 mod node_certificates;
 mod records;
 mod send_buffers;
 mod session;
-mod store_change;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -34,9 +34,9 @@ pub(super) use certificate_files::read_files;
 pub use expiry_watch::{ExpiryWatch, MirrorExpiryWatch, expiry_warnings};
 pub use fuzz::{fuzz_client_hello, fuzz_tls_records, fuzz_tls_server};
 pub(super) use handshake::HandshakePlaces;
+pub use key_store_change_check::{StoreState, check_stores};
 pub use node_certificates::check_node_certificates;
 pub use session::TlsSession;
-pub use store_change::{StoreState, check_stores};
 pub use stream::TlsStream;
 
 use super::limited_log::LimitedLog;

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use coreline_formats::error_code::{CommandError, ErrorCode};
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
 use coreline_io::Monotonic;
-use coreline_node::lease::IN_DOUBT;
+use coreline_node::leader_lease::IN_DOUBT;
 use coreline_node::net::share_session::SessionKey;
 use coreline_shards::ShardId;
 use coreline_store::{Isolation, OffsetQuery, ReadRequest};

@@ -17,7 +17,7 @@ use coreline_io::sim::{CrashKind, NodeExit, SimNode, SimRng, exit_node};
 use coreline_node::cores::connection_steering::SteeringRules;
 use coreline_node::cores::messages::BrokerMesh;
 use coreline_node::disks::{Disks, Trouble};
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use coreline_shards::ShutdownHandle;
 use coreline_shards::sim::{SimShardError, start};
 use std::cell::RefCell;

@@ -9,7 +9,7 @@ use crate::small_cluster::{Cluster, lost, scenario, with_cluster_of};
 use crate::topics::ServerNumber;
 use coreline_config::shared_defaults::{BrokerDefaults, differences};
 use coreline_formats::Error;
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use std::collections::BTreeMap;
 
 const HOURS: &str = "log.retention.hours";

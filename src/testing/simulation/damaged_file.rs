@@ -25,7 +25,7 @@ use coreline_formats::error_code::ErrorCode;
 use coreline_formats::log::batch;
 use coreline_formats::protocol::topic_name::BROKER_ENTRIES;
 use coreline_io::sim::{SimRng, run_seeds};
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{ElectLeadersRequest, FetchRequest, TopicName};
 use std::collections::BTreeMap;

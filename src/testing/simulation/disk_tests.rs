@@ -19,7 +19,7 @@ use crate::{racks, replicas};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::describe_health::{DescribeHealthRequest, STUCK};
 use coreline_io::sim::{DiskFaults, DiskOp, SimNode, SimRng, seeds};
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest, TopicName};
 use std::ops::Range;

@@ -10,7 +10,7 @@
 
 use crate::topics::ServerNumber;
 use coreline_io::Monotonic;
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -21,7 +21,7 @@ use crate::world::{World, fail, server_name};
 use bytes::Bytes;
 use coreline_cluster::controller::format::NewFile;
 use coreline_io::sim::SimRng;
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use std::rc::Rc;
 use std::time::Duration;
 

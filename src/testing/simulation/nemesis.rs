@@ -26,7 +26,7 @@ use crate::topics::ServerNumber;
 use crate::world::{World, server_name};
 use coreline_formats::ids::BrokerId;
 use coreline_io::sim::{DiskFaults, DiskOp, SimNode, SimRng};
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use std::rc::Rc;
 use std::time::Duration;
 

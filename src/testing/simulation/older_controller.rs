@@ -15,7 +15,7 @@ use coreline_cluster::controller::quorum_recovery::Remains;
 use coreline_cluster::controller::raft_log::{decode_snapshot, encode_group, encode_snapshot, log_name};
 use coreline_cluster::controller::voters::{parse_directory_id, voter_id};
 use coreline_formats::ids::BrokerId;
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;

@@ -15,7 +15,7 @@ use crate::world::{World, server_name};
 use coreline_cluster::controller::PartitionImage;
 use coreline_formats::ids::BrokerId;
 use coreline_io::sim::SimRng;
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use std::time::Duration;
 
 /// Makes the generator of a seed differ from the one for its other choices.

@@ -21,7 +21,7 @@ use crate::small_cluster::lost;
 use crate::world::{World, fail};
 use coreline_formats::log::partition_metadata;
 use coreline_io::sim::{DiskOp, SimRng};
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use std::rc::Rc;

@@ -17,7 +17,7 @@ use crate::world::World;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::move_partition::MovePartitionRequest;
 use coreline_io::sim::{DiskFaults, DiskOp, SimRng, run_seeds};
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use coreline_shards::activity::Activity;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};

@@ -13,7 +13,7 @@ use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_formats::log::partition_metadata;
 use coreline_formats::protocol::topic_name::parse_directory;
 use coreline_io::sim::{SimNode, SimRng};
-use coreline_node::fatal::ExitReason;
+use coreline_node::exit_codes::ExitReason;
 use std::path::Path;
 use std::rc::Rc;
 

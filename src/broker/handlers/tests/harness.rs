@@ -359,7 +359,7 @@ impl Node {
                     runtime: runtime.clone(),
                     id: ctx.shard,
                     shards: ctx.shards,
-                    first_copies: coreline_node::first_copies::FirstCopies::new(config.clone()),
+                    first_copies: coreline_node::incomplete_new_replicas::FirstCopies::new(config.clone()),
                     session_slots: coreline_formats::protocol::fetch_session::SessionSlots::shared(
                         config.fetch_session_slots,
                     ),
@@ -390,7 +390,7 @@ impl Node {
                     audit: None,
                     offset_resets: RefCell::default(),
                     producer_ids: Default::default(),
-                    lease: coreline_node::lease::Lease::default(),
+                    lease: coreline_node::leader_lease::Lease::default(),
                     symptom: std::cell::Cell::default(),
                     security: Vec::new(),
                 });

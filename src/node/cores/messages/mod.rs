@@ -14,7 +14,7 @@ pub use partitions::{
 };
 pub use telemetry::{TelemetryCall, TelemetryReply};
 
-use crate::fatal::ExitReason;
+use crate::exit_codes::ExitReason;
 use crate::metrics::{CoreLoad, CoreTraffic, ShardReport};
 use bytes::Bytes;
 use coreline_cluster::controller::core_balancing::LoadSummary;

@@ -1,7 +1,7 @@
 //! Which partitions a shard has: assignment, settings, deletion, and moves between cores.
 
 use super::{Layout, Stores};
-use crate::fatal::ExitReason;
+use crate::exit_codes::ExitReason;
 use coreline_config::{BrokerConfig, DynamicValues};
 use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;

@@ -1,8 +1,8 @@
-//! What the fetches of its followers prove about the leadership of this shard, while its [lease](crate::lease) does not hold.
+//! What the fetches of its followers prove about the leadership of this shard, while its [lease](crate::leader_lease) does not hold.
 
 use super::Leader;
 use crate::Shard;
-use crate::lease::IN_DOUBT;
+use crate::leader_lease::IN_DOUBT;
 use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_config::keys;
 use coreline_formats::ids::{BrokerId, PartitionId};
@@ -16,7 +16,7 @@ impl Leader {
         in_doubt.into_iter().for_each(|id| self.shard.store.log(id).refuse_waiting(IN_DOUBT));
     }
 
-    /// Returns true if the leadership of some partition of this shard is [in doubt](crate::lease).
+    /// Returns true if the leadership of some partition of this shard is [in doubt](crate::leader_lease).
     pub(crate) fn may_be_replaced(&self) -> bool {
         !self.shard.lease.holds(self.shard.runtime.now()) && self.led.borrow().keys().any(|id| !self.is_followed(id))
     }

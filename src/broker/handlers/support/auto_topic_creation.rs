@@ -1,7 +1,7 @@
 //! Creates missing topics that clients name in Metadata requests. A cluster may have no active controller for a while:
 //! the client is then told to ask again, and the topic is created in the background.
 
-use super::mirrored_names::MirroredNames;
+use super::names_reserved_for_mirrors::MirroredNames;
 use coreline_cluster::controller::replica_placement::candidates;
 use coreline_cluster::controller::{ClusterImage, Command, CommandError, NewTopic, Outcome};
 use coreline_cluster::settings::cluster_values;
