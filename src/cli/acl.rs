@@ -11,7 +11,7 @@ use coreline_client::acls::{Bindings, Entry, Resource, acls_of};
 use coreline_client::in_words::{not_found, printable};
 use coreline_client::{Admin, error_reason, is_coreline};
 use coreline_connection::Client;
-use coreline_desired_state::access::dormant_denial;
+use coreline_desired_state::lockout_and_exposure_checks::dormant_denial;
 use coreline_formats::cold::{Gather, Order};
 use coreline_formats::{Error, failure};
 use coreline_security::acl_binding::{PatternKind, ResourceKind};

@@ -7,9 +7,9 @@
 //! | `yaml` | text to a tree with line numbers, within limits |
 //! | `read`, `write` | the tree to a state, and a state to text |
 //! | `plan`, `summary` | the changes that lead from one state to another, and their wording |
-//! | `access` | changes of rights that widen access, lock the user out, or have no effect |
+//! | `lockout_and_exposure_checks` | changes of rights that widen access, lock the user out, or have no effect |
 
-pub mod access;
+pub mod lockout_and_exposure_checks;
 pub mod plan;
 pub mod read;
 pub mod state;

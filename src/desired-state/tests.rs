@@ -1,6 +1,6 @@
 //! Files, plans and rights, from text to text.
 
-use crate::access::{Rights, User};
+use crate::lockout_and_exposure_checks::{Rights, User};
 use crate::plan::{Plan, plan};
 use crate::read::{Units, read};
 use crate::state::{File, Prefixes, State, Topic, is_secret};

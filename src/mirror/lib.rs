@@ -6,7 +6,7 @@
 //!
 //! | file | job |
 //! | --- | --- |
-//! | `access` | the address and the security settings of a source |
+//! | `source_security_settings` | the address and the security settings of a source |
 //! | `next_offset_and_batches` | where a partition continues, and which fetched batches it appends |
 //! | `fetch_session` | incremental Fetch requests to one broker of the source |
 //! | `lag` | how old the records are that a failure of the source would lose |
@@ -20,18 +20,16 @@
 //! | `group_acls` | whether ACLs for groups of users mean the same in both clusters |
 //! | `group_offset_ownership` | which cluster owns a group, and which offsets to copy or to delete |
 //! | `options` | the parts of an AlterMirror request that are appended to it |
-//! | `application` | what moves with the topics and groups that an operator names |
+//! | `what_moves_together` | what moves with the topics and groups that an operator names |
 //! | `source_activity` | who still uses topics at the source |
-//! | `promotion` | what a promotion waits for |
+//! | `promotion_conditions` | what a promotion waits for |
 //! | `shared_schemas` | whether schema ids mean the same in both clusters |
 //! | `reversal` | how a former source becomes the mirror |
 //! | `report` | the response to DescribeMirror |
 //! | `verify` | compares the batches of both clusters |
 //! | `fuzz` | the fuzz target for the responses of a source |
 
-mod access;
 mod acl_lockout;
-mod application;
 mod copied_acls_and_quotas;
 pub mod copied_topic_settings;
 pub mod driver;
@@ -47,21 +45,23 @@ mod metrics;
 mod next_offset_and_batches;
 pub mod options;
 mod plug;
-mod promotion;
+mod promotion_conditions;
 pub mod report;
 mod reversal;
 pub mod shared_schemas;
 pub mod source_activity;
 pub mod source_response_parsing;
+mod source_security_settings;
 pub mod states;
 #[cfg(test)]
 mod tests;
 pub mod topic_restore;
 pub mod topic_selection;
 pub mod verify;
+mod what_moves_together;
 
-pub use access::tls_of_source;
 pub use plug::plug;
+pub use source_security_settings::tls_of_source;
 
 /// Joins the first few of some texts, and counts the others.
 pub fn first_few(texts: &[String], separator: &str) -> String {

@@ -13,7 +13,7 @@
 //! | `json_text` | the tokens of JSON, as they are written |
 //! | `tree_size` | how much memory a JSON body would take |
 //! | `schema_memory_limit` | the memory of all parsed schemas |
-//! | `access` | which rights a request needs |
+//! | `required_rights` | which rights a request needs |
 //! | `records` | the records of the topic |
 //! | `subject` | names of subjects and contexts |
 //! | `contract` | metadata and rule sets |
@@ -25,7 +25,6 @@
 //!
 //! `src/web/registry` reads and writes the topic, and serves the interface.
 
-pub mod access;
 mod contract;
 mod errors;
 pub mod formats;
@@ -33,6 +32,7 @@ mod guid;
 pub mod json_text;
 pub mod records;
 mod requests;
+pub mod required_rights;
 pub mod rest;
 pub mod schema;
 mod schema_memory_limit;

@@ -14,16 +14,16 @@
 //! | file | job |
 //! | --- | --- |
 //! | `survey`, `topic_lag` | measure the groups of a core; their lag, its trend, and the records that have expired. No I/O in the second |
-//! | `leader` | compares positions with the logs, with [`coreline_share_groups::oldest`] and the skips of the shard |
+//! | `lag_at_leader` | compares positions with the logs, with [`coreline_share_groups::oldest`] and the skips of the shard |
 //! | `activity` | the counters and the clients of the topics on one core |
-//! | `keeper`, `ledger` | when topics were last used. No I/O in the second |
+//! | `last_use_tracking`, `ledger` | when topics were last used. No I/O in the second |
 //! | `rounds` | when that background work runs |
 //! | `requests`, `metrics` | what tools and scrapes get |
 //! | `plug` | makes all this a feature of the broker |
 
 mod activity;
-mod keeper;
-mod leader;
+mod lag_at_leader;
+mod last_use_tracking;
 mod ledger;
 mod metrics;
 mod plug;
@@ -88,13 +88,19 @@ struct Usage {
     groups: Rc<Groups>,
     shares: Rc<Shares>,
     surveys: survey::Surveys,
-    keeper: keeper::Keeper,
+    keeper: last_use_tracking::Keeper,
 }
 
 impl Usage {
     /// Creates it, without starting anything.
     fn new(shard: Rc<Shard>, groups: Rc<Groups>, shares: Rc<Shares>) -> Self {
-        Self { shard, groups, shares, surveys: survey::Surveys::default(), keeper: keeper::Keeper::default() }
+        Self {
+            shard,
+            groups,
+            shares,
+            surveys: survey::Surveys::default(),
+            keeper: last_use_tracking::Keeper::default(),
+        }
     }
 
     /// Does the background work of this shard, until the future is dropped.

@@ -4,7 +4,7 @@
 //! A survey runs at an interval, because a loss must be noticed without a scrape. A scrape or a tool begins the next one sooner,
 //! and gets the last result if that takes too long.
 
-use crate::leader::id_of;
+use crate::lag_at_leader::id_of;
 use crate::rounds::Rounds;
 use crate::topic_lag::{Now, Observed, PartitionState, TopicLag};
 use crate::{GroupId, Usage};

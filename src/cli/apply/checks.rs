@@ -10,7 +10,7 @@ use coreline_client::{Admin, call_coreline};
 use coreline_config::Source;
 use coreline_config::changes_that_delete_records::{Changes, Cut, decides};
 use coreline_connection::{Client, ConnectOptions};
-use coreline_desired_state::access::{Rights, User, dormant_denial};
+use coreline_desired_state::lockout_and_exposure_checks::{Rights, User, dormant_denial};
 use coreline_desired_state::plan::{Edits, Plan};
 use coreline_desired_state::state::{File, Item, Problem, State};
 use coreline_formats::Error;

@@ -9,7 +9,7 @@
 //! BeginPromotion   leaders stop fetching, and seal their partitions
 //! EndPromotion     once the markers are on all in-sync replicas, and the registry has kept the subjects of the topics
 //! ```
-//! The promotion of an [application](crate::application) looks only at its topics and groups, and also waits until those groups
+//! The promotion of an [application](crate::what_moves_together) looks only at its topics and groups, and also waits until those groups
 //! have no members and have had the same offsets for a second. `BeginMove` then takes the place of `BeginPromotion`.
 //!
 //! Until `BeginPromotion`, a client that disconnects cancels it. If the broker fails after `BeginPromotion`, the same request to any broker completes the promotion.
@@ -21,13 +21,13 @@ use super::group_remarks::{Note, NoteKind};
 use super::source_client::{Listing, Source};
 use super::source_survey::Wanted;
 use super::topic_and_settings_sync::Leftovers;
-use crate::application::{GroupFacts, Move, Surroundings, is_concerned};
 use crate::first_few;
 use crate::options::{LastCopy, Options};
-use crate::promotion::{losses, obstacle};
+use crate::promotion_conditions::{losses, obstacle};
 use crate::shared_schemas::stay_shared;
 use crate::source_response_parsing::Cluster;
 use crate::topic_selection::{CREATED_AGAIN, Surveyor};
+use crate::what_moves_together::{GroupFacts, Move, Surroundings, is_concerned};
 use coreline_cluster::controller::commands::{MirrorCommand, find_link};
 use coreline_cluster::controller::mirrors::applications::Application;
 use coreline_cluster::controller::mirrors::{Link, LinkState, TopicState};

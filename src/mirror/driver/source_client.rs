@@ -3,10 +3,10 @@
 mod missing_apis;
 
 use super::source_error::{check, is_unsupported};
-use crate::access;
 use crate::copied_topic_settings::Settings;
 use crate::fetch_session::Key;
 use crate::source_response_parsing::{Cluster, cluster_id_of, read_acls, read_quotas};
+use crate::source_security_settings;
 use crate::topic_selection::LOCAL_RETENTION;
 use coreline_cluster::controller::commands::SourceSecurity;
 use coreline_cluster::controller::mirrors::{Extras, Link, SourceAccess};
@@ -144,7 +144,8 @@ fn check_kerberos(security: &ClientSecurity, allowed: Option<&AllowedPaths>) -> 
 
 /// Returns the addresses and the security settings of a source, if this node can and may use them.
 fn usable_settings(config: &BrokerConfig, stored: &SourceAccess) -> Result<(Vec<Endpoint>, ClientSecurity), Error> {
-    let (bootstrap, mut security) = access::read(&access::decrypt(stored, &config.credential_keys)?)?;
+    let (bootstrap, mut security) =
+        source_security_settings::read(&source_security_settings::decrypt(stored, &config.credential_keys)?)?;
     let allowed = config.mirror_paths();
     if let Some(allowed) = &allowed {
         allowed.limit(&mut security).map_err(|error| error.to_string())?;

@@ -2,10 +2,10 @@
 
 use super::metadata::{Bed, link};
 use crate::acl_lockout::Guard;
-use crate::application::{GroupFacts, Move, Surroundings};
 use crate::copied_acls_and_quotas::{Copies, withheld};
 use crate::group_offset_ownership::Handover;
 use crate::topic_selection::Selection;
+use crate::what_moves_together::{GroupFacts, Move, Surroundings};
 use coreline_cluster::controller::Command;
 use coreline_cluster::controller::commands::{MirrorCommand, ReversedTopic, SourceSecurity, TopicRef};
 use coreline_cluster::controller::mirrors::applications::{Application, Moved};

@@ -8,7 +8,7 @@ mod versions;
 
 use super::fetch_session::{FetchSession, Key, Position};
 use super::reversal::{Next, next_step};
-use super::{access, fuzz, promotion};
+use super::{fuzz, promotion_conditions, source_security_settings};
 use coreline_cluster::controller::mirrors::{Rewind, SetAside, SourceAccess};
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::mirror::{PartitionRow, TopicRow};
@@ -93,7 +93,7 @@ fn a_promotion_waits_for_the_ends_the_comparison_and_open_transactions() {
             PartitionRow { state: state.to_owned(), end, last_stable, source_end: 9, ..PartitionRow::default() };
         TopicRow { name: "t".to_owned(), partitions: vec![partition], ..TopicRow::default() }
     };
-    assert_eq!(promotion::obstacle(&topic("fetching", 9, 9), &[9]), None);
+    assert_eq!(promotion_conditions::obstacle(&topic("fetching", 9, 9), &[9]), None);
     let table: [(_, &[i64], _); 5] = [
         (topic("fetching", 9, 9), &[9, 0], "2 partitions at the source"),
         (topic("fetching", 9, 9), &[10], "at 10 at the source"),
@@ -102,18 +102,18 @@ fn a_promotion_waits_for_the_ends_the_comparison_and_open_transactions() {
         (topic("fetching", 9, 4), &[9], "open transaction at offset 4"),
     ];
     for (topic, ends, expected) in table {
-        assert!(promotion::obstacle(&topic, ends).is_some_and(|why| why.contains(expected)), "{expected}");
+        assert!(promotion_conditions::obstacle(&topic, ends).is_some_and(|why| why.contains(expected)), "{expected}");
     }
     let expected =
         "t-0: mirrored up to offset 6; at least 3 offsets are missing; open transactions from offset 4 on are aborted";
-    assert_eq!(promotion::losses(&topic("fetching", 6, 4)), [expected]);
+    assert_eq!(promotion_conditions::losses(&topic("fetching", 6, 4)), [expected]);
 }
 
 #[test]
 fn wrong_settings_of_a_source_are_named_without_their_values() {
     let read = |bootstrap: &str, security: &[(&str, &str)]| {
         let security = security.iter().map(|(key, value)| ((*key).to_owned(), Secret::new(*value))).collect();
-        access::read(&SourceAccess { bootstrap: bootstrap.to_owned(), security })
+        source_security_settings::read(&SourceAccess { bootstrap: bootstrap.to_owned(), security })
     };
     assert_eq!(read("a:1, [::1]:2", &[]).expect("valid").0.len(), 2);
     let sasl = |mechanism, last| [("security.protocol", "SASL_PLAINTEXT"), ("sasl.mechanism", mechanism), last];

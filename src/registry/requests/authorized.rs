@@ -1,9 +1,9 @@
-//! Requests of a user: checks the permissions that [`access`] describes, against the same state that decides the request.
+//! Requests of a user: checks the permissions that [`required_rights`] describes, against the same state that decides the request.
 //! Otherwise, an alias that changes in between could lead to a subject that was not checked.
 
 use super::{Decision, target};
-use crate::access::{self, About, Access, Denied, Permissions};
 use crate::records::SubjectVersion;
+use crate::required_rights::{self, About, Access, Denied, Permissions};
 use crate::rest::{RestAnswer, RestRequest};
 use crate::state::{Registry, SchemaKey, Which};
 use crate::subject;
@@ -20,7 +20,7 @@ fn has(may: Permissions<'_>, wanted: Access, name: &str) -> bool {
 
 /// Returns true if a user may do something with a subject: by a permission for it, or on the topic with all schemas.
 fn may_use(may: Permissions<'_>, wanted: Access, subject: &str) -> bool {
-    has(may, wanted, &About::acl_name(subject)) || has(may, wanted, access::TOPIC)
+    has(may, wanted, &About::acl_name(subject)) || has(may, wanted, required_rights::TOPIC)
 }
 
 impl Registry {
@@ -31,13 +31,13 @@ impl Registry {
     pub fn decide_for(&self, request: &RestRequest, may: Permissions<'_>) -> Result<Decision, Denied> {
         let named = request.qualified();
         let resolved = target::resolved(self, &named);
-        let (wanted, about) = access::needed(&resolved);
+        let (wanted, about) = required_rights::needed(&resolved);
         if named.path != resolved.path {
-            let (wanted, about) = access::needed(&named);
+            let (wanted, about) = required_rights::needed(&named);
             self.authorize(&resolved, wanted, &about, may)?;
         }
         match (self.authorize(&resolved, wanted, &about, may), &about) {
-            (Err(denied), About::Subject(subject)) if access::is_for_one_version(&resolved) => {
+            (Err(denied), About::Subject(subject)) if required_rights::is_for_one_version(&resolved) => {
                 let answer = self.answer_about_import(&resolved, subject, may);
                 return answer.map(Decision::Answer).ok_or(Denied { depends_on_schemas: true, ..denied });
             }
@@ -46,7 +46,7 @@ impl Registry {
         // The body is parsed only for a user who may use the route.
         self.authorize_body(&resolved, may)?;
         let sees = |subject: &str| may_use(may, wanted, subject);
-        let decided = self.route(&access::without_hidden(&resolved, &about, sees)).and_then(|mut decision| {
+        let decided = self.route(&required_rights::without_hidden(&resolved, &about, sees)).and_then(|mut decision| {
             if let (About::Names, Decision::Answer(answer)) = (&about, &mut decision)
                 && let Value::Array(names) = &mut answer.body
             {
@@ -61,7 +61,7 @@ impl Registry {
     /// Returns true if a user may read a schema: by a permission for one of its subjects, even for a deleted one, or because
     /// a schema that the user may read imports it.
     pub fn may_read(&self, key: &SchemaKey, may: Permissions<'_>) -> bool {
-        has(may, Access::Read, access::TOPIC)
+        has(may, Access::Read, required_rights::TOPIC)
             || self.versions_with(key).any(|of| may_use(may, Access::Read, &of.subject))
             || self.is_imported(self.versions_with(key).cloned().collect(), may)
     }
@@ -106,7 +106,7 @@ impl Registry {
     }
 
     fn authorize_body(&self, request: &RestRequest, may: Permissions<'_>) -> Result<(), Denied> {
-        access::needed_by_body(request)
+        required_rights::needed_by_body(request)
             .iter()
             .try_for_each(|(wanted, about)| self.authorize(request, *wanted, about, may))
     }
@@ -131,13 +131,13 @@ impl Registry {
             About::Guid(guid) => self.identified(Identifier::Guid(*guid), None).iter().any(may_read),
             About::Everything => false,
         };
-        if is_allowed || has(may, wanted, access::TOPIC) {
+        if is_allowed || has(may, wanted, required_rights::TOPIC) {
             return Ok(());
         }
         let topic = match about {
             About::Subject(subject) => About::acl_name(subject),
             About::Reference(to) => About::acl_name(&to.subject),
-            _ => access::TOPIC.to_owned(),
+            _ => required_rights::TOPIC.to_owned(),
         };
         let depends_on_schemas = matches!(about, About::Schema(_) | About::Guid(_) | About::Reference(_));
         Err(Denied { access: wanted, topic, depends_on_schemas })

@@ -9,11 +9,11 @@ mod contexts;
 mod delete;
 mod describe;
 mod discard;
-mod moving;
 mod register;
 mod schemas;
 mod settings;
 mod subjects;
+mod subjects_of_moved_topics;
 mod target;
 
 use subjects::parse_version;

@@ -1,7 +1,7 @@
 //! Contexts and aliases, and the permissions for them.
 
 use super::{NOTHING, TestBed, request, schema};
-use crate::access::Access;
+use crate::required_rights::Access;
 use crate::wire::Identifier;
 use crate::{Decision, SchemaId};
 use serde_json::{Value, json};

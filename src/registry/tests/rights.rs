@@ -1,7 +1,7 @@
 //! What serializers, and those who manage schemas, may do with which permissions.
 
 use super::*;
-use crate::access::Access::{self, Configure, Delete, Read, Write};
+use crate::required_rights::Access::{self, Configure, Delete, Read, Write};
 
 fn named(name: &str, field_type: &str) -> String {
     format!(r#"{{"type": "record", "name": "{name}", "fields": [{{"name": "a", "type": "{field_type}"}}]}}"#)

@@ -30,8 +30,8 @@ use coreline_client::ClusterAccess;
 use coreline_config::PAGE_RECORD_BYTES;
 use coreline_formats::log::schema_ids::KnownSchemas;
 use coreline_formats::{Error, failure};
-use coreline_registry::access::{self, About, Access, Denied};
 use coreline_registry::formats::Parsed;
+use coreline_registry::required_rights::{self, About, Access, Denied};
 use coreline_registry::rest::{RestAnswer, RestMethod, RestRequest};
 use coreline_registry::wire::{self, Identifier};
 use coreline_registry::{Decision, Registry, RestError, SchemaId, SchemaKey};
@@ -301,7 +301,7 @@ impl SharedRegistry {
         };
         self.decode_if(bytes, decode, |key, data| {
             if !self.replica.state().may_read(key, &|wanted, topic| may(user, wanted, topic)) {
-                return Err(in_words(user, Access::Read, access::TOPIC).into());
+                return Err(in_words(user, Access::Read, required_rights::TOPIC).into());
             }
             if data.len() > SHOWN_BYTES_MAX {
                 let most = SHOWN_BYTES_MAX >> 20;
@@ -374,8 +374,8 @@ fn may(user: &User, wanted: Access, topic: &str) -> bool {
 }
 
 fn may_on_name(user: &User, operation: Operation, name: &str) -> bool {
-    if name.starts_with(access::SUBJECT_PREFIX) {
-        user.may_within(access::SUBJECT_PREFIX, operation, Resource::Topic(name))
+    if name.starts_with(required_rights::SUBJECT_PREFIX) {
+        user.may_within(required_rights::SUBJECT_PREFIX, operation, Resource::Topic(name))
     } else {
         user.may(operation, Resource::Topic(name))
     }

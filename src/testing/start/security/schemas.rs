@@ -1,5 +1,5 @@
 //! Who may write to a topic may register schemas for its records, and who may read it may see them:
-//! `src/registry/access.rs` and `src/web/registry`.
+//! `src/registry/required_rights.rs` and `src/web/registry`.
 
 use super::{Client, password, start, with_users};
 use crate::http::{ANY_PORT, address};

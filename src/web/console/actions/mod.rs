@@ -44,7 +44,7 @@ use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_config::keys::HTTP_CONSOLE_ACTIONS;
 use coreline_connection::Client;
 use coreline_formats::Error;
-use coreline_registry::access::TOPIC as SCHEMAS;
+use coreline_registry::required_rights::TOPIC as SCHEMAS;
 use coreline_registry::wire::topic_of;
 use coreline_security::Resource;
 use coreline_security::acl_binding::{Operation, ResourceKind};
