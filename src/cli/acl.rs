@@ -6,7 +6,7 @@ use super::CommonArgs;
 use super::table::{joined, table};
 use crate::dry_run::DryRun;
 use crate::json_records::object_of;
-use crate::refusal::refusal;
+use crate::refusal_wording::refusal;
 use coreline_client::acls::{Bindings, Entry, Resource, acls_of};
 use coreline_client::in_words::{not_found, printable};
 use coreline_client::{Admin, error_reason, is_coreline};

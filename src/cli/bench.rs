@@ -1,7 +1,7 @@
 //! `coreline bench`: the load generator, and the commands that compare and show its results.
 
-use super::client_security::ConfigArgs;
 use super::dry_run::DryRun;
+use super::tls_and_sasl_options::ConfigArgs;
 use super::{bench_suite, terminal};
 use crate::client_config::Part;
 use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand};

@@ -1,7 +1,7 @@
 //! `coreline bench suite`: runs a set of workloads against 1 or 2 clusters, and writes one HTML page.
 
-use super::client_security::ConfigArgs;
 use super::terminal;
+use super::tls_and_sasl_options::ConfigArgs;
 use crate::client_config::options_of_file;
 pub use coreline_bench::load::suite::parse_workload;
 use coreline_bench::load::suite::{Spec, Suite, Target, WORKLOAD_BYTES_MAX, standard_workloads, suite_page};

@@ -1,8 +1,7 @@
 //! `coreline config`: checks and explains the settings of a node without starting it.
 
-mod changes;
 mod cluster_facts;
-mod former_retention;
+mod container_volume_checks;
 pub(super) mod founding_marker;
 mod in_effect;
 pub(super) mod load;
@@ -11,11 +10,12 @@ mod own_node;
 mod preview;
 #[cfg(feature = "uring")]
 pub(super) mod reload;
+mod retention_change_check;
 mod this_host;
-mod volumes;
+mod upgrade_notices;
 pub(super) mod zookeeper;
 
-use crate::client_security;
+use crate::tls_and_sasl_options;
 use cluster_facts::{ClusterFacts, TIMEOUT};
 use coreline_client::ClusterAccess;
 use coreline_config::{Explained, Origin, Override, Unused, unused_settings};
@@ -50,7 +50,7 @@ enum Action {
         #[arg(long, value_name = "HOST:PORT")]
         bootstrap_server: Option<String>,
         #[command(flatten)]
-        client: client_security::ConfigArgs,
+        client: tls_and_sasl_options::ConfigArgs,
     },
     /// Print the effective value of each key, and where it comes from.
     ///
@@ -147,7 +147,7 @@ impl<'a> Findings<'a> {
         loaded: &'a Loaded,
         file: Option<&Path>,
         asked: Option<ClusterFacts>,
-        client: &client_security::ConfigArgs,
+        client: &tls_and_sasl_options::ConfigArgs,
     ) -> Self {
         let Loaded { settings, config, other_variables, open_secrets, mistyped, of_volumes, misplaced } = loaded;
         let mistyped = mistyped.iter().map(ToString::to_string).chain(of_volumes.iter().cloned());
@@ -317,7 +317,7 @@ mod tests {
     }
 
     fn checked(loaded: &Loaded) -> String {
-        Findings::of(loaded, None, None, &client_security::ConfigArgs::default()).text()
+        Findings::of(loaded, None, None, &tls_and_sasl_options::ConfigArgs::default()).text()
     }
 
     #[test]
@@ -374,7 +374,7 @@ mod tests {
     #[test]
     fn programs_can_read_a_check() {
         let found = |overrides: &[(&str, &str)]| -> serde_json::Value {
-            let client = client_security::ConfigArgs::default();
+            let client = tls_and_sasl_options::ConfigArgs::default();
             serde_json::from_str(&Findings::of(&loaded(overrides), None, None, &client).json()).expect("JSON")
         };
         let valid = found(&[("num.io.threads", "8")]);

@@ -1,7 +1,7 @@
 //! `coreline consume`: prints the records of a topic, without a group or as a member of one.
 
-use super::client_security::ConfigArgs;
 use super::json_records::{text_or_hex, write_line};
+use super::tls_and_sasl_options::ConfigArgs;
 use crate::client_config::Part;
 use crate::dry_run::has_groups;
 use crate::record_printer::{Limits, Source, Stop, print_records};

@@ -5,12 +5,13 @@
 //! | what all commands share | module |
 //! | --- | --- |
 //! | the grouped help, the examples, and the tests of the rules | `command_tree` |
-//! | the settings of Kafka's clients; TLS and SASL | `client_config`; `client_security` |
+//! | the settings of Kafka's clients; TLS and SASL | `client_config`; `tls_and_sasl_options` |
 //! | `--dry-run` | `dry_run` |
-//! | refusing until a flag is given; the records that a change deletes | `refusal`; `record_loss` |
+//! | refusing until a flag is given; the records that a change deletes | `refusal_wording`; `accept_loss_check` |
 //! | durations and sizes | `units` |
 //! | tables; escaped output | `table`; `terminal` |
 
+mod accept_loss_check;
 mod acl;
 mod apply;
 mod audit;
@@ -21,7 +22,6 @@ mod bench;
 pub mod bench_suite;
 mod broker;
 mod client_config;
-mod client_security;
 mod cluster;
 mod command_tree;
 mod config;
@@ -59,9 +59,8 @@ mod quorum;
 mod quota;
 mod rack;
 mod reassignment;
-mod record_loss;
 mod record_printer;
-mod refusal;
+mod refusal_wording;
 mod registry;
 mod restore;
 mod role;
@@ -79,6 +78,7 @@ mod terminal;
 mod text_input;
 mod tier;
 mod tls;
+mod tls_and_sasl_options;
 mod top;
 mod topic;
 mod transaction;
@@ -91,13 +91,13 @@ pub use audit::fuzz_audit_event;
 
 use clap::error::{ContextKind, ContextValue};
 use clap::{ArgMatches, FromArgMatches, Parser, Subcommand};
-use client_security::ConfigArgs;
 use coreline_client::ClusterAccess;
 use coreline_client::in_words::printable;
 use coreline_connection::{Client, ConnectOptions};
 use coreline_formats::Error;
 use std::process::ExitCode;
 use std::time::Duration;
+use tls_and_sasl_options::ConfigArgs;
 
 /// A Kafka-compatible broker: thread-per-core, with every acknowledged write on disk.
 #[derive(Debug, Parser)]

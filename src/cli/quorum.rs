@@ -11,7 +11,7 @@ mod recover;
 
 use super::CommonArgs;
 use crate::dry_run::DryRun;
-use crate::refusal::refusal;
+use crate::refusal_wording::refusal;
 use crate::table::joined;
 use coreline_client::Admin;
 use coreline_client::in_words::not_found;

@@ -1,7 +1,7 @@
 //! `coreline registry`: a schema registry of its own, beside any broker that speaks Kafka's protocol.
 
-use super::client_security::ConfigArgs;
-use crate::refusal::refusal;
+use super::tls_and_sasl_options::ConfigArgs;
+use crate::refusal_wording::refusal;
 use coreline_client::ClusterAccess;
 use coreline_formats::log::schema_ids::KnownSchemas;
 use coreline_formats::{Error, failure};

@@ -5,8 +5,8 @@ use super::dry_run::DryRun;
 use super::table::{lines, table};
 use super::terminal::note;
 use super::units::{setting, setting_in_words};
-use crate::record_loss;
-use crate::refusal::refusal;
+use crate::accept_loss_check;
+use crate::refusal_wording::refusal;
 use crate::secret_text::SecretText;
 use coreline_client::each_node::{NodeClient, brokers};
 use coreline_client::in_words::not_found;
@@ -146,14 +146,14 @@ fn check_loss(args: &SettingArgs, client: &mut Client, changes: &[(&str, Option<
         matches!(args.action, Action::Set { accept_loss: true, .. } | Action::Reset { accept_loss: true, .. });
     let source = if args.broker.is_some() { Source::DynamicBroker } else { Source::DynamicDefaultBroker };
     let access = args.common.access(TIMEOUT)?;
-    let count = |client: &mut Client| -> Result<record_loss::Losses, Error> {
-        if !record_loss::sees_all_topics(client)? {
-            return Err(failure!("it also applies to {}", record_loss::HIDDEN));
+    let count = |client: &mut Client| -> Result<accept_loss_check::Losses, Error> {
+        if !accept_loss_check::sees_all_topics(client)? {
+            return Err(failure!("it also applies to {}", accept_loss_check::HIDDEN));
         }
-        record_loss::count(&access, &record_loss::cuts(client, BTreeMap::new(), (source, &changes))?)
+        accept_loss_check::count(&access, &accept_loss_check::cuts(client, BTreeMap::new(), (source, &changes))?)
     };
     match count(client) {
-        Ok(losses) => record_loss::check_accepted(client, &losses, is_accepted),
+        Ok(losses) => accept_loss_check::check_accepted(client, &losses, is_accepted),
         Err(_) if is_accepted => Ok(()),
         Err(why) => {
             let what = format!("this change may delete records, which could not be counted: {why}");

@@ -1,10 +1,10 @@
 //! `coreline start`: runs a node. Reads the configuration, checks the host, and divides memory and descriptors among the shards.
 
-mod backend;
-mod disk_room;
+mod io_backend_choice;
 mod join;
 mod kafka_variables;
 mod service_manager;
+mod space_for_core_change;
 mod usable_memory;
 
 use super::config::load::{Loaded, environment, load};
@@ -152,7 +152,7 @@ fn prepare_and_serve(args: &StartArgs) -> ExitCode {
     if !config.quorum.is_alone() {
         tracing::info!("{}", config.part_in_cluster());
     }
-    let backend = match backend::choose(config.io_backend) {
+    let backend = match io_backend_choice::choose(config.io_backend) {
         Ok(backend) => backend,
         Err(problem) => return fail(ExitReason::Host, problem.message()),
     };
@@ -195,7 +195,7 @@ fn prepare_and_serve(args: &StartArgs) -> ExitCode {
     // A controller alone does not read the journals that the node may have from a time when it was a broker, too.
     // With several disks, the journals of one do not tell the number of shards.
     let fixed_shards = if config.quorum.is_broker && config.other_dirs().next().is_none() {
-        disk_room::shards_to_keep(&config.data_dir, shards)
+        space_for_core_change::shards_to_keep(&config.data_dir, shards)
     } else {
         None
     };
@@ -402,7 +402,7 @@ fn serve(
         && (backend, config.io_backend) == (Backend::Uring, IoChoice::Auto)
     {
         // One ring could be set up, but not those of all cores. No shard has begun.
-        tracing::warn!("{error}. {}", backend::WITHOUT_IO_URING);
+        tracing::warn!("{error}. {}", io_backend_choice::WITHOUT_IO_URING);
         ran = linux::run(ShardsOptions { backend: Backend::Epoll, ..options }, node);
     }
     match ran {

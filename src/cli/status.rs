@@ -11,13 +11,13 @@ use coreline_client::advice::can_replicate;
 use coreline_client::balance::Balancer;
 use coreline_client::core_advice::CoreAdvice;
 use coreline_client::findings::{self, Finding, Kind, Severity, Subject};
+use coreline_client::group_lag::{self, Lag};
 use coreline_client::grouped;
 use coreline_client::groups::TopicPartition;
 use coreline_client::in_words::{counted, printable};
 use coreline_client::last_backup::LastBackup;
-use coreline_client::lateness::{self, Lag};
 use coreline_client::policy_violations::PolicyViolations;
-use coreline_client::production::Checklist;
+use coreline_client::production_checklist::Checklist;
 use coreline_client::quorum::progress_in_words;
 use coreline_client::status::{Broker, Directory, LaggingGroup, Status};
 use coreline_cluster::controller::object_store::production_of;
@@ -199,12 +199,12 @@ pub(super) fn to_json(status: &Status) -> Value {
         json!({ "topic": topic, "partition": partition, "not_in_sync": late })
     };
     let group = |g: &LaggingGroup| {
-        let mut row = g.lateness.as_ref().map_or_else(|| json!({ "lag": g.lag }), lateness::to_json);
+        let mut row = g.lateness.as_ref().map_or_else(|| json!({ "lag": g.lag }), group_lag::to_json);
         (row["group"], row["state"]) = (g.name.as_str().into(), g.state.as_str().into());
         row
     };
     let overtaken = |lag: &Lag| {
-        let mut row = lateness::to_json(lag);
+        let mut row = group_lag::to_json(lag);
         (row["group"], row["topic"]) = (lag.group.as_str().into(), lag.topic.as_str().into());
         row
     };
@@ -369,7 +369,7 @@ fn print_groups(out: &mut String, count: usize, lagging: &[LaggingGroup], colour
     };
     let _ = writeln!(out, "groups      {count}; {state}");
     for group in lagging.iter().take(NAMED_MAX) {
-        let late = group.lateness.as_ref().map(|lag| format!(", {}", lateness::in_words(lag))).unwrap_or_default();
+        let late = group.lateness.as_ref().map(|lag| format!(", {}", group_lag::in_words(lag))).unwrap_or_default();
         let records = counted(group.lag, "record");
         let _ = writeln!(out, "            {}: {records} behind ({}){late}", printable(&group.name), group.state);
     }

@@ -1,6 +1,6 @@
 //! `coreline topic`: creates, lists, describes, alters, deletes and undeletes topics, and deletes their oldest records.
 
-pub(crate) mod denials;
+pub(crate) mod deny_acls_on_undelete;
 mod guards;
 mod replication_factor;
 mod trash;

@@ -4,9 +4,9 @@
 //! [failure](Severity::Failure).
 
 use super::advice::FOR_SINGLE_REPLICA;
+use super::group_lag::{FOR_RETENTION, retention_warnings};
 use super::groups::TopicPartition;
 use super::in_words::counted;
-use super::lateness::{FOR_RETENTION, retention_warnings};
 use super::quorum::{Quorum, progress_in_words};
 use super::status::{Broker, Problem, Status, Unavailable};
 use coreline_cluster::controller::object_store::production_of;
@@ -312,7 +312,7 @@ fn add_groups<'a>(found: &mut Vec<Finding<'a>>, status: &'a Status) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lateness::Lag;
+    use crate::group_lag::Lag;
     use crate::quorum::samples::three;
     use crate::status::StuckJob;
     use crate::status::samples::{healthy, unavailable};

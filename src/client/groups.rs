@@ -17,7 +17,7 @@ pub use rows::{Line, Row, lines, rows};
 
 use super::coordinators::{CoordinatorClients, Silent};
 use super::each_node::NodeClient;
-use super::lateness::{self, Lag};
+use super::group_lag::{self, Lag};
 use super::{Admin, check_code, grouped, str_bytes, topic_name};
 use committed::committed_offsets;
 use coreline_connection::{
@@ -214,7 +214,7 @@ impl Groups {
         let mut node = NodeClient::new(id, address, self.cluster.connections.options.clone());
         let request =
             UsageRequest { operation: usage::GROUP, group: Some(group.to_owned()), ..UsageRequest::default() };
-        lateness::ask(&mut node, &request).unwrap_or_default().lags
+        group_lag::ask(&mut node, &request).unwrap_or_default().lags
     }
 
     /// Commits offsets for a group that has no members.

@@ -15,9 +15,9 @@
 //! | `topic_partitions` | describe partitions with their replicas |
 //! | `topic_changes` | create and delete topics, add partitions, delete records |
 //! | `topic_volumes` | the bytes and records that topics hold |
-//! | `topic_use`, `lateness` | who uses topics; how late groups are |
+//! | `topic_use`, `group_lag` | who uses topics; how late groups are |
 //! | `trash`, `last_backup` | the deleted topics; the backups |
-//! | `running_groups` | the groups that a topic would mislead if it came back |
+//! | `groups_blocking_undelete` | the groups that a topic would mislead if it came back |
 //! | `settings` | describe and change settings of topics and brokers |
 //! | `users`, `acls`, `quotas`, `tokens` | SCRAM credentials, ACLs, client quotas and delegation tokens |
 //! | `roles` | list and change the members of roles |
@@ -39,7 +39,7 @@
 //! | `status` | gather the state of the cluster |
 //! | `findings` | decide from that state what is wrong |
 //! | `policy_violations` | find the topics that violate a policy |
-//! | `production` | check the production checklist |
+//! | `production_checklist` | check the production checklist |
 //! | `each_node` | ask several nodes at once |
 //! | `traffic` | the load by client, user, topic, core and disk |
 //! | `core_advice` | recommend how many cores a topic should use |
@@ -65,12 +65,13 @@ pub mod elections;
 pub mod features;
 pub mod fetched_records;
 pub mod findings;
+pub mod group_lag;
 pub mod group_member;
 pub mod group_reader;
 pub mod groups;
+pub mod groups_blocking_undelete;
 pub mod in_words;
 pub mod last_backup;
-pub mod lateness;
 pub mod leaders;
 pub mod log_dirs;
 pub mod mirrors;
@@ -83,7 +84,7 @@ mod old_kafka;
 pub mod partition_lookups;
 mod partition_survey;
 pub mod policy_violations;
-pub mod production;
+pub mod production_checklist;
 pub mod quorum;
 pub mod quotas;
 pub mod reassignments;
@@ -94,7 +95,6 @@ pub mod record_sender;
 pub mod release_versions;
 pub mod removed_brokers;
 mod roles;
-pub mod running_groups;
 pub mod settings;
 pub mod slow_requests;
 pub mod status;

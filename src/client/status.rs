@@ -14,7 +14,7 @@ use super::removed_brokers::RemovedBrokers;
 use super::topic_partitions::{PARTITIONS_MAX, describe_topics};
 use super::{Admin, error_reason};
 use crate::each_node::{NodeClient, describe_health};
-use crate::lateness::{self, GroupLags, Lag, retention_warnings};
+use crate::group_lag::{self, GroupLags, Lag, retention_warnings};
 use coreline_config::Endpoint;
 use coreline_connection::{Client, ConnectOptions, Node};
 use coreline_formats::cold::Order;
@@ -209,7 +209,7 @@ impl Status {
             |node: &&Node| !sees_nodes || brokers.iter().any(|known| known.id == node.id && known.version.is_some());
         let node = |node: &Node| NodeClient::new(node.id, node.address.clone(), options.clone());
         let (measured, _) =
-            lateness::of_all_groups(&mut Vec::from_iter(cluster.nodes.iter().filter(may_tell).map(node)), &[]);
+            group_lag::of_all_groups(&mut Vec::from_iter(cluster.nodes.iter().filter(may_tell).map(node)), &[]);
         let groups = lagging_groups((servers, options), (&ends, &measured), sees_group, tell);
         let mut overtaken: Vec<Lag> =
             measured.into_values().flatten().filter(|lag| !retention_warnings(lag).is_empty()).collect();
@@ -390,7 +390,7 @@ fn lagging_groups(
     let lags = groups.lags_behind(known, &others, &mut tell)?;
     let mut lagging = Vec::new();
     for Listed { group, state, .. } in &all {
-        if let Some(total) = measured.get(group).map(|lags| lateness::total(lags)).filter(|total| total.records > 0) {
+        if let Some(total) = measured.get(group).map(|lags| group_lag::total(lags)).filter(|total| total.records > 0) {
             lagging.push(LaggingGroup {
                 name: group.clone(),
                 state: state.clone(),

@@ -1,9 +1,9 @@
 //! Who uses topics, and when they were last used, for `coreline topic` and the console.
 
 use super::each_node::{self, NodeClient, on_each};
+use super::group_lag::{self, Lag, ask, of_all_groups};
 use super::groups::share::age_in_words;
 use super::in_words::{bytes, counted};
-use super::lateness::{self, Lag, ask, of_all_groups};
 use super::leaders::Leaders;
 use super::topic_volumes::{Volume, measure};
 use super::{ClusterAccess, now_ms};
@@ -149,8 +149,8 @@ impl Use {
     /// Returns a line for each group.
     pub fn group_lines(&self) -> impl Iterator<Item = String> {
         self.groups.iter().map(|lag| match lag.records {
-            0 => format!("{}: {}", lag.group, lateness::in_words(lag)),
-            records => format!("{}: {} behind, {}", lag.group, counted(records, "record"), lateness::in_words(lag)),
+            0 => format!("{}: {}", lag.group, group_lag::in_words(lag)),
+            records => format!("{}: {} behind, {}", lag.group, counted(records, "record"), group_lag::in_words(lag)),
         })
     }
 
@@ -166,7 +166,7 @@ impl Use {
     pub fn to_json(&self) -> Value {
         let time = |pick: fn(UseTimes) -> i64| self.times.map(pick).filter(|ms| *ms > 0);
         let group = |lag: &Lag| {
-            let mut row = lateness::to_json(lag);
+            let mut row = group_lag::to_json(lag);
             row["group"] = lag.group.as_str().into();
             row
         };

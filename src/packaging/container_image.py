@@ -24,7 +24,7 @@ COMMAND = ["start", "--config", "/etc/coreline/server.properties", "--kafka-vari
 VOLUMES = [DATA, "/var/lib/kafka/data", "/var/lib/kafka", "/tmp/kafka-logs", "/tmp/kraft-combined-logs"]
 # The other folders that the user of Kafka's images may write to.
 FOLDERS_OF_KAFKA = ["/etc/kafka", "/etc/kafka/secrets", "/opt/kafka/config", "/opt/kafka/logs", "/var/log/kafka", "/home/appuser"]
-# src/cli/config/volumes.rs and src/cli/start.rs read the last two.
+# src/cli/config/container_volume_checks.rs and src/cli/start.rs read the last two.
 VARIABLES = {"PATH": PATH, "CORELINE_VOLUMES": ":".join(VOLUMES), "container": "oci"}
 # The modules for Node and Python take the tag for a version of Confluent Platform, and refuse KRaft below 7.
 CONFLUENT_TAG = "8.0.0"

@@ -5,7 +5,7 @@ use super::cluster_status::Answers;
 use super::history::History;
 use super::login::Logins;
 use super::manual::Manual;
-use super::places::{Place, Places};
+use super::per_user_concurrency_limit::{Place, Places};
 use super::registry::SharedRegistry;
 use super::{in_process_client, sampler};
 use crate::tasks;

@@ -18,7 +18,7 @@
 //! | `manual` | the installed manual |
 //! | `app` | what all pages of a node share |
 //! | `tasks` | starts tasks and blocking work |
-//! | `places` | shares threads and live pages between users |
+//! | `per_user_concurrency_limit` | shares threads and live pages between users |
 //! | `cluster_status` | whether the cluster works, asked once for all pages |
 //! | `in_process_client` | the client of `src/client` on the queues to the cores |
 //! | `history`, `sampler` | what was measured in the last hour; measures it |
@@ -36,7 +36,7 @@ mod in_process_client;
 mod login;
 mod manual;
 mod metrics;
-mod places;
+mod per_user_concurrency_limit;
 mod proxy;
 pub mod registry;
 mod request;

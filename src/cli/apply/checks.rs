@@ -2,7 +2,7 @@
 
 use super::cluster::Cluster;
 use super::{min_in_sync, requests};
-use crate::record_loss::{self, Losses};
+use crate::accept_loss_check::{self, Losses};
 use crate::setting::settings_of_a_broker;
 use coreline_client::topic_changes::Mode;
 use coreline_client::users::random_salt;
@@ -86,12 +86,15 @@ pub(super) fn check(
 fn losses(cluster: &mut Cluster, plan: &Plan) -> Result<Losses, Error> {
     let values = |edits: &Edits| -> Changes { edits.iter().map(|(key, edit)| (key.clone(), edit.to.clone())).gather() };
     let of_topics = plan.topic_settings.iter().map(|(name, edits)| (name.clone(), values(edits))).gather();
-    let mut cuts =
-        record_loss::cuts(&mut cluster.client, of_topics, (Source::DynamicDefaultBroker, &values(&plan.settings)))?;
+    let mut cuts = accept_loss_check::cuts(
+        &mut cluster.client,
+        of_topics,
+        (Source::DynamicDefaultBroker, &values(&plan.settings)),
+    )?;
     cuts.extend(plan.deleted_topics.iter().map(|name| (name.clone(), Cut::ALL)));
-    let mut losses = record_loss::count(&cluster.access, &cuts)?;
-    if plan.settings.keys().any(|key| decides(key)) && !record_loss::sees_all_topics(&mut cluster.client)? {
-        losses.insert(record_loss::HIDDEN.to_owned(), None);
+    let mut losses = accept_loss_check::count(&cluster.access, &cuts)?;
+    if plan.settings.keys().any(|key| decides(key)) && !accept_loss_check::sees_all_topics(&mut cluster.client)? {
+        losses.insert(accept_loss_check::HIDDEN.to_owned(), None);
     }
     Ok(losses)
 }

@@ -11,7 +11,7 @@ mod mirrored_topics;
 mod requests;
 
 use crate::dry_run::DryRun;
-use crate::refusal::refusal;
+use crate::refusal_wording::refusal;
 use crate::table::lines;
 use crate::terminal::{self, note};
 use crate::{CommonArgs, print_error, units};
@@ -174,7 +174,7 @@ fn report(args: &ApplyArgs, changes: &[Change], plan: &Plan, findings: &Findings
     }
     note_some(plan.kept.iter().map(|kept| format!("Note: {kept}")));
     note_some(findings.warnings.iter().map(|warning| format!("WARNING: {}: {warning}", args.file.display())));
-    let losses = findings.losses.iter().map(|(topic, records)| crate::record_loss::in_words(topic, *records));
+    let losses = findings.losses.iter().map(|(topic, records)| crate::accept_loss_check::in_words(topic, *records));
     note_some(losses.map(|loss| format!("WARNING: this {loss}")));
     note_some(findings.lowered.iter().map(|lowered| format!("WARNING: this {lowered}")));
     note_some(findings.exposures.iter().map(|exposure| format!("WARNING: this {exposure}")));

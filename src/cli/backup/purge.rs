@@ -2,7 +2,7 @@
 
 use super::backups_in;
 use crate::dry_run::DryRun;
-use crate::refusal::refusal;
+use crate::refusal_wording::refusal;
 use crate::restore::{NO_BACKUP, parse_point};
 use crate::tier::StoreSettings;
 use coreline_backup::{Archive, Head};

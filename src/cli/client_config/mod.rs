@@ -6,14 +6,14 @@
 
 mod default_servers;
 mod librdkafka;
-mod results;
+mod refused_client_settings;
 
 pub(crate) use default_servers::{servers_of_file, with_servers_of_file};
-pub(crate) use results::Part;
+pub(crate) use refused_client_settings::Part;
 
-use crate::client_security::read_security;
 use crate::config::load::ThisProcess;
 use crate::table::joined;
+use crate::tls_and_sasl_options::read_security;
 use coreline_config::replace_variables_of_client;
 use coreline_connection::{ConnectOptions, Security};
 use coreline_formats::cold::Gather;
@@ -152,7 +152,7 @@ impl ClientConfig {
     /// Refuses the settings that nothing has taken, if they would change the result of a command. Drops those that it meets.
     fn refuse_rest(&mut self, part: Part) -> Result<(), Error> {
         for (key, value) in std::mem::take(&mut self.0) {
-            if !results::is_met(part, &key, &value)? {
+            if !refused_client_settings::is_met(part, &key, &value)? {
                 self.0.insert(key, value);
             }
         }

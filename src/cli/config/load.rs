@@ -1,8 +1,8 @@
 //! Loads the settings of a node: the file, environment variables, the overrides, the variables in all of them, and what they
 //! need to know of this machine.
 
+use super::container_volume_checks::{Choice, Volumes};
 use super::this_host::this_host;
-use super::volumes::{Choice, Volumes};
 use crate::kerberos_environment::files_of_node;
 use crate::log::data_dir::{METADATA, names};
 use coreline_cluster::controller::raft_log::has_log;
@@ -46,7 +46,7 @@ pub(crate) struct Loaded {
 
 /// Loads the settings for `coreline start` and `coreline config`. Those of the environment variables take precedence over the
 /// file, and the overrides over both. Unless an override names the data directory, it is [compared with the
-/// volumes](super::volumes), so that all commands agree on it.
+/// volumes](super::container_volume_checks), so that all commands agree on it.
 ///
 /// # Errors
 /// The file or a variable cannot be read, or the file is not in the format of Java's properties.

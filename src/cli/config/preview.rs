@@ -1,10 +1,10 @@
 //! Says what the startup of a node with valid settings would do. Each check is a call of the function that startup calls.
 
-use super::changes::changes;
 use super::cluster_facts::{ClusterFacts, TIMEOUT};
-use super::{former_retention, in_effect, own_node, zookeeper};
-use crate::client_security::ConfigArgs;
+use super::upgrade_notices::changes;
+use super::{in_effect, own_node, retention_change_check, zookeeper};
 use crate::kerberos_environment;
+use crate::tls_and_sasl_options::ConfigArgs;
 use coreline_client::now_ms;
 use coreline_cluster::controller::required_levels::RELEASE;
 use coreline_cluster::startup_refusals::check_without_store;
@@ -59,7 +59,7 @@ impl Preview {
         if config.quorum.is_broker && !config.has_object_store() {
             self.passed(check_without_store(facts.each_topic()));
         }
-        self.passed(former_retention::check(config, facts));
+        self.passed(retention_change_check::check(config, facts));
         let waits =
             |old: &String| format!("this node would serve nothing until all others run {RELEASE} or later. {old}");
         self.refusals.extend(facts.too_old.iter().map(waits));
@@ -75,7 +75,7 @@ impl Preview {
 
 /// Asks a broker that has last run an earlier release for its retention, if a protected topic depends on that.
 fn with_running_retention(mut own: ClusterFacts, config: &BrokerConfig, client: &ConfigArgs) -> ClusterFacts {
-    if own.is_older && config.quorum.is_broker && !former_retention::dependent_topics(config, &own).is_empty() {
+    if own.is_older && config.quorum.is_broker && !retention_change_check::dependent_topics(config, &own).is_empty() {
         let asked = client.options(TIMEOUT).and_then(|options| own_node::retention(config, &own.id, &options));
         own.running_retention = Some(asked);
     }

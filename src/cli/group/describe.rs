@@ -1,9 +1,9 @@
 //! Formats offsets and lag, members, or states of groups: in the columns of `kafka-consumer-groups`, or as JSON.
 
 use crate::table::{Column, Layout, fit, fixed, joined};
+use coreline_client::group_lag::{Lag, known_age, seconds};
 use coreline_client::groups::{Description, Groups, Line, Member, lines, rows};
 use coreline_client::in_words::printable;
-use coreline_client::lateness::{Lag, known_age, seconds};
 use coreline_formats::Error;
 use coreline_formats::cold::Gather;
 use serde_json::{Value, json};

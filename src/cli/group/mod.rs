@@ -10,9 +10,9 @@ mod share;
 use super::CommonArgs;
 use super::table::{Layout, fit, fixed, lines};
 use crate::dry_run::{DryRun, has_groups};
+use coreline_client::group_lag::{self, Lag, retention_warnings};
 use coreline_client::groups::{Groups, named_partitions};
 use coreline_client::in_words::{not_found, not_hosted, printable};
-use coreline_client::lateness::{self, Lag, retention_warnings};
 use coreline_client::{error_reason, refused_with_reason};
 use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
@@ -154,7 +154,7 @@ fn show(groups: &mut Groups, names: &[String], what: Section, verbose: bool, as_
             }
             for row in &mut rows[first..] {
                 if let Some(lag) = lags.iter().find(|lag| row["topic"] == *lag.topic) {
-                    row["topicLag"] = lateness::to_json(lag);
+                    row["topicLag"] = group_lag::to_json(lag);
                 }
             }
             out += &summary(&lags);
@@ -167,7 +167,7 @@ fn show(groups: &mut Groups, names: &[String], what: Section, verbose: bool, as_
 
 /// Says how late a group is in each of its topics.
 fn summary(lags: &[Lag]) -> String {
-    let each = lags.iter().map(|lag| format!("{}: {}", lag.topic, lateness::in_words(lag)));
+    let each = lags.iter().map(|lag| format!("{}: {}", lag.topic, group_lag::in_words(lag)));
     let warnings = lags.iter().flat_map(retention_warnings).map(|warning| format!("Warning: {warning}"));
     if lags.is_empty() { String::new() } else { format!("\n{}", lines(each.chain(warnings))) }
 }

@@ -1,9 +1,9 @@
 //! What `coreline group` prints about share groups, which have a start offset and a lag in place of a committed offset.
 
 use crate::table::table;
+use coreline_client::group_lag::seconds;
 use coreline_client::groups::Groups;
 use coreline_client::groups::share::age_in_words;
-use coreline_client::lateness::seconds;
 use coreline_formats::Error;
 use serde_json::{Value, json};
 

@@ -3,9 +3,9 @@
 use super::connection::{NodesArgs, connect_options};
 use super::{TIMEOUT, ToolResult, print};
 use crate::client_config::ClientConfig;
-use crate::client_security::connect_as;
 use crate::quorum::new_controller;
 use crate::table::{joined, tabbed};
+use crate::tls_and_sasl_options::connect_as;
 use clap::{Parser, Subcommand};
 use coreline_client::quorum::{Quorum, Replica, listener_in_words};
 use coreline_client::{Admin, now_ms};

@@ -11,20 +11,20 @@
 
 mod backup_selection;
 mod download;
-mod expiry;
 mod file_settings;
 mod one_topic;
 mod patient_store;
 mod progress;
 mod rehearsal;
 mod restore_preview;
+mod retention_after_restore;
 mod tiered;
 
 use crate::CommonArgs;
 use crate::dry_run::DryRun;
 use crate::import::NewDirectory;
 use crate::log::data_dir::{properties_of_any, random_bytes};
-use crate::refusal::refusal;
+use crate::refusal_wording::refusal;
 use crate::terminal::note;
 use crate::tier::StoreSettings;
 pub(crate) use backup_selection::{Choice, NO_BACKUP, Selection, expired_before, parse_point, when};
@@ -236,9 +236,9 @@ impl Restore {
         let age_ms = plan.time_ms.saturating_sub(choice.latest.time_ms);
         trash::restore(&mut new, &head.additions.trashed_before_restore, age_ms)?;
         if *keep_expired && replaces.is_some() {
-            head.additions.unexpiring = expiry::endangered(&new, config, age_ms);
+            head.additions.unexpiring = retention_after_restore::endangered(&new, config, age_ms);
         }
-        expiry::lift(&mut new, &head.additions.unexpiring);
+        retention_after_restore::lift(&mut new, &head.additions.unexpiring);
         Ok(Self { node, head, replaces, obstacle, plan, backup, choice, old, new })
     }
 

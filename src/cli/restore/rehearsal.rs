@@ -37,8 +37,8 @@ pub(super) fn plan(
     trash::restore(&mut new, &[], i64::MAX)?;
     if keeps_expired {
         // For the same reason, no record expires.
-        head.additions.unexpiring = super::expiry::endangered(&new, config, i64::MAX);
-        super::expiry::lift(&mut new, &head.additions.unexpiring);
+        head.additions.unexpiring = super::retention_after_restore::endangered(&new, config, i64::MAX);
+        super::retention_after_restore::lift(&mut new, &head.additions.unexpiring);
     }
     let starts = backup.chains.iter().filter_map(|(id, chain)| Some((*id, chain.tiered?.start)));
     rehearsal::convert(&mut new, random as u32, starts);

@@ -2,7 +2,7 @@
 
 use super::backup_selection::{earlier_backup, expired_before, when};
 use super::tiered::Manifests;
-use super::{Restore, expiry, file_settings};
+use super::{Restore, file_settings, retention_after_restore};
 use crate::table::{joined, table};
 use coreline_backup::backed_up_broker_settings::{self, Difference};
 use coreline_backup::{Archive, Backup, Details};
@@ -132,14 +132,17 @@ impl Survey {
         // All nodes of a restore go by the same time, however long they take.
         let began_ms = if restore.is_rehearsal() { now_ms() } else { restore.plan.time_ms };
         let age_ms = Some(choice.latest.time_ms).filter(|ms| *ms > 0).map_or(0, |ms| began_ms.saturating_sub(ms));
-        let endangered = self.expiring.iter().filter(|(retention_ms, _)| expiry::is_too_old(age_ms, **retention_ms));
+        let endangered = self
+            .expiring
+            .iter()
+            .filter(|(retention_ms, _)| retention_after_restore::is_too_old(age_ms, **retention_ms));
         let endangered: Vec<String> = endangered.flat_map(|(_, topics)| topics.clone()).collect();
         self.expiry = (!endangered.is_empty()).then(|| {
             format!(
                 "retention deletes many or all records of {} as soon as the nodes start, because the backup is older than {} % of \
                  retention.ms (to keep them, add --keep-expired on all nodes)",
                 printable(&first_few(&endangered)),
-                expiry::AGE_PERCENT_MAX
+                retention_after_restore::AGE_PERCENT_MAX
             )
         });
         self.warnings.extend(self.expiry.clone());

@@ -9,9 +9,9 @@
 //! knows whether the records are lost for good. The directory is always formatted to join, never to bootstrap a cluster.
 
 use super::service_manager;
-use crate::client_security::connect_as;
 use crate::config::founding_marker;
 use crate::storage::{format_new, is_empty};
+use crate::tls_and_sasl_options::connect_as;
 use coreline_cluster::controller::node_messages::{self, NodeRequest, NodeResponse};
 use coreline_config::{BrokerConfig, Endpoint};
 use coreline_connection::{Client, ConnectOptions};

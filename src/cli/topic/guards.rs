@@ -1,8 +1,8 @@
 //! Catches the slips with which `coreline topic` would destroy more than was meant.
 
 use super::NewSetting;
-use crate::record_loss;
-use crate::refusal::refusal;
+use crate::accept_loss_check;
+use crate::refusal_wording::refusal;
 use coreline_client::ClusterAccess;
 use coreline_client::trash::lack_of_room;
 use coreline_config::Source;
@@ -23,8 +23,8 @@ pub(super) fn check_loss(
 ) -> Result<(), Error> {
     let changes: Changes = settings.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).gather();
     let of_topics: BTreeMap<String, Changes> = once((name.to_owned(), changes)).gather();
-    let cuts = record_loss::cuts(client, of_topics, (Source::DynamicDefaultBroker, &Changes::new()))?;
-    record_loss::check_accepted(client, &record_loss::count(access, &cuts)?, is_accepted)
+    let cuts = accept_loss_check::cuts(client, of_topics, (Source::DynamicDefaultBroker, &Changes::new()))?;
+    accept_loss_check::check_accepted(client, &accept_loss_check::count(access, &cuts)?, is_accepted)
 }
 
 /// Refuses a deletion as a whole if it names an internal topic, as the output of `topic list` does.

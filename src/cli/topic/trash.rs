@@ -1,15 +1,15 @@
 //! `coreline topic trash`, `undelete` and `purge`: the deleted topics that the cluster still keeps.
 
-use super::denials;
+use super::deny_acls_on_undelete;
 use crate::dry_run::DryRun;
-use crate::refusal::refusal;
+use crate::refusal_wording::refusal;
 use crate::table::{lines, table};
 use crate::terminal::note;
 use crate::units::setting;
 use coreline_client::balance::time_in_words;
 use coreline_client::in_words::{counted, printable};
 use coreline_client::trash::{contents, id_of, problems, send};
-use coreline_client::{ClusterAccess, now_ms, running_groups};
+use coreline_client::{ClusterAccess, groups_blocking_undelete, now_ms};
 use coreline_connection::Client;
 use coreline_formats::Error;
 use coreline_formats::cold::Gather;
@@ -126,7 +126,7 @@ fn check_names(
 ) -> Result<(), Error> {
     let mut objections = Vec::new();
     if let ([from], Some(to)) = (&args.names[..], &args.new_name) {
-        let lost = denials::lost(access, (from, to), []).unwrap_or_else(|why| vec![why.into_message()]);
+        let lost = deny_acls_on_undelete::lost(access, (from, to), []).unwrap_or_else(|why| vec![why.into_message()]);
         lost.iter().for_each(|sentence| note(format_args!("WARNING: {}", printable(sentence))));
         objections.extend((!lost.is_empty()).then(|| format!("{to} may be open to more clients than {from} was")));
     }
@@ -134,7 +134,7 @@ fn check_names(
         return Ok(());
     }
     // Any name may have had another topic since the deletion: a purged one leaves no trace.
-    objections.extend(running_groups::objection(access, &args.next_names()));
+    objections.extend(groups_blocking_undelete::objection(access, &args.next_names()));
     if !held.is_empty() {
         let trash = contents(client)?;
         let newer = client.metadata(Some(&held.keys().map(String::as_str).collect::<Vec<_>>()))?.topics;

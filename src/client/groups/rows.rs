@@ -1,7 +1,7 @@
 //! The partitions of a group, each with its committed offset and the member that reads it.
 
 use super::{Committed, Description, Groups, Member, TopicPartition};
-use crate::lateness::Lag;
+use crate::group_lag::Lag;
 use coreline_connection::OffsetSpec;
 use coreline_formats::Error;
 use coreline_formats::cold::{Gather, Order};

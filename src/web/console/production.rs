@@ -6,7 +6,7 @@ use crate::answer::Refusal;
 use crate::app::{App, Work};
 use crate::cluster_status::status_and_refresh;
 use crate::request::Asked;
-use coreline_client::production::{Checklist, Finding, NOT_CHECKED, Point};
+use coreline_client::production_checklist::{Checklist, Finding, NOT_CHECKED, Point};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use maud::{Html, html};

@@ -5,7 +5,7 @@ use super::schema_source::ParsedSchemas;
 use crate::User;
 use crate::answer::Refusal;
 use crate::app::App;
-use crate::places::Places;
+use crate::per_user_concurrency_limit::Places;
 use crate::tasks;
 use bytes::{BufMut, BytesMut};
 use coreline_broker::http_link::{Metered, NotAnswered};

@@ -8,23 +8,23 @@
 //! ```
 
 mod copy;
-mod namesakes;
+mod group_offsets;
 mod plan;
-mod positions;
 mod retention;
 mod rights;
+mod same_name_warnings;
 mod source;
 mod target;
 
 use super::backup_selection::{Choice, NO_BACKUP, earlier_backup, when};
 use super::{RestoreArgs, choose_unchanged};
-use crate::refusal::refusal;
+use crate::refusal_wording::refusal;
 use crate::table::{joined, shell_word};
 use crate::terminal::note;
-use crate::topic::denials;
+use crate::topic::deny_acls_on_undelete;
 use coreline_backup::{Archive, Backup, Name, incarnation_index};
+use coreline_client::groups_blocking_undelete;
 use coreline_client::in_words::{not_found, printable};
-use coreline_client::running_groups;
 use coreline_client::topic_changes::Mode;
 use coreline_cluster::controller::{ClusterImage, TopicImage};
 use coreline_cluster::settings::{AWAITS_POSITIONS, is_restoring};
@@ -36,8 +36,8 @@ use coreline_config::{TOPIC_KEYS, topic_key};
 use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use coreline_tiering::{Bucket, Origin};
+use group_offsets::Position;
 use plan::TopicPlan;
-use positions::Position;
 use retention::Expiry;
 use source::Source;
 use std::collections::{BTreeMap, BTreeSet};
@@ -207,13 +207,14 @@ pub(super) async fn run(args: &RestoreArgs, (from, to): (&str, &str), store: (&B
         ));
     }
     let is_guessed = !args.selection.is_given() && begun.is_none();
-    let namesakes = if is_guessed { namesakes::warnings(store.1, from, (name, topic.id)).await? } else { Vec::new() };
+    let namesakes =
+        if is_guessed { same_name_warnings::warnings(store.1, from, (name, topic.id)).await? } else { Vec::new() };
     let new = NewTopic::prepare(args, &mut target, (&backup, topic), (mark, begun))?;
     let sources =
         Source::of_topic(store, (Origin::new(incarnation_index(&old), &old, topic.id), &backup), topic).await?;
     let expiry = Expiry::of(&sources, &new.effective).await?;
     let (positions, unread) = match new.awaits_positions() && !args.no_groups {
-        true => positions::read((store.1, &backup), (&old, topic), &sources).await?,
+        true => group_offsets::read((store.1, &backup), (&old, topic), &sources).await?,
         false => Default::default(),
     };
     let (missing, had_replicas) = (missing_rights(&target, &positions, to)?, replicas_of(topic));
@@ -223,14 +224,14 @@ pub(super) async fn run(args: &RestoreArgs, (from, to): (&str, &str), store: (&B
     warnings.extend(choice.losses.iter().map(|loss| format!("this lacks {loss}")));
     warnings.extend([choice.warning.clone(), fewer, unread.clone(), missing.clone()].into_iter().flatten());
     let had_name = topic.trashed.as_ref().map_or(&topic.name, |trashed| &trashed.name);
-    let lost_denials =
-        denials::lost(&access, (had_name, to), old.security.acls.iter()).unwrap_or_else(|why| vec![why.into_message()]);
+    let lost_denials = deny_acls_on_undelete::lost(&access, (had_name, to), old.security.acls.iter())
+        .unwrap_or_else(|why| vec![why.into_message()]);
     let mut objections = Vec::from_iter(
         (!lost_denials.is_empty()).then(|| format!("{to} may be open to more clients than {had_name} was")),
     );
     warnings.extend(lost_denials);
     // Once the topic exists, its consumers wait for it.
-    let running = new.begun.is_none().then(|| running_groups::objection(&access, &[to])).flatten();
+    let running = new.begun.is_none().then(|| groups_blocking_undelete::objection(&access, &[to])).flatten();
     warnings.extend(running.clone());
     objections.extend(running);
     warnings.extend(expiry.warnings.clone());

@@ -1,7 +1,7 @@
 //! Prints what the restore of one topic would do.
 
 use super::NewTopic;
-use super::positions::Position;
+use super::group_offsets::Position;
 use super::retention::Expiry;
 use super::source::Source;
 use crate::restore::backup_selection::{Choice, when};

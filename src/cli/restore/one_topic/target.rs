@@ -1,6 +1,6 @@
 //! The new topic in the running cluster. All calls block.
 
-use super::positions::Position;
+use super::group_offsets::Position;
 use super::{Settings, rights};
 use coreline_client::groups::Groups;
 use coreline_client::in_words::{not_hosted, printable};

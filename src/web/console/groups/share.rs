@@ -3,9 +3,9 @@
 use super::{lateness, or_dash, tone_of};
 use crate::console::page_elements::{address, badge, facts, number, pager, rows_of_page};
 use crate::request::Params;
+use coreline_client::group_lag::Lag;
 use coreline_client::groups::share::{Progress, age_in_words, total_lag};
 use coreline_client::groups::{Description, TopicPartition};
-use coreline_client::lateness::Lag;
 use maud::{Html, html};
 use std::collections::BTreeMap;
 

@@ -5,7 +5,7 @@ use super::super::{Page, Tab};
 use crate::answer::Refusal;
 use crate::app::{App, Work};
 use crate::request::Asked;
-use coreline_client::lateness::{Lag, in_words, of_all_groups};
+use coreline_client::group_lag::{Lag, in_words, of_all_groups};
 use coreline_client::topic_use::{Use, active_brokers, role};
 use coreline_cluster::controller::TopicImage;
 use maud::{Html, html};

@@ -9,7 +9,7 @@ use crate::request::Asked;
 use coreline_client::groups::share::age_in_words;
 use coreline_client::in_words::counted;
 use coreline_client::trash::{contents, id_of, problems, send};
-use coreline_client::{now_ms, running_groups};
+use coreline_client::{groups_blocking_undelete, now_ms};
 use coreline_connection::Client;
 use coreline_formats::log::partition_metadata::decode_id;
 use coreline_formats::protocol::manage_trash::{self, ManageTrashRequest, TrashedTopic};
@@ -80,7 +80,9 @@ async fn undelete(input: Input) -> Result<Plan, Refusal> {
     };
     let command = Command::new("coreline topic undelete").argument(&name).flag("id", &id);
     let wanted = name.clone();
-    if let Some(why) = input.work(move |work| Ok(running_groups::objection(&work.access, &[wanted.as_str()]))).await? {
+    if let Some(why) =
+        input.work(move |work| Ok(groups_blocking_undelete::objection(&work.access, &[wanted.as_str()]))).await?
+    {
         return Err(conflict(format!("{why}. If that is intended, run: {}", command.switch("force"))));
     }
     let apply = input.call(move |client| send(client, &request));

@@ -1,7 +1,7 @@
 //! Counts the records that a change would delete, for `topic alter`, `setting` and `apply`.
 //! `coreline_config::changes_that_delete_records` has the rules.
 
-use crate::refusal::refusal;
+use crate::refusal_wording::refusal;
 use crate::table::joined;
 use crate::terminal::note;
 use coreline_client::acls::acls_of;

@@ -3,8 +3,8 @@
 //! Startup does so by the note in the data directory. 0.5.0 writes none, and after a downgrade it leaves an outdated one. So at an
 //! upgrade only the running node can tell, and only this check can ask it.
 
-use super::changes::named;
 use super::cluster_facts::ClusterFacts;
+use super::upgrade_notices::named;
 use coreline_cluster::startup_refusals::{TopicSettings, check_retention_of, retention_note};
 use coreline_config::BrokerConfig;
 use coreline_formats::{Error, failure};
