@@ -22,6 +22,7 @@
 //! | `transaction_hold` | holds the commits of transactions back during a cut |
 //! | `host` | what a backup needs of a shard |
 //! | `restore_plan` | the nodes and the metadata of a restored cluster |
+//! | `restore_refusals` | when a restore must not begin, and which nodes may join one |
 //! | `partition_rebuild`, `committed_offset_clamping` | turns chunks into the files of a partition; keeps committed offsets within the restored records |
 
 mod archive;
@@ -44,6 +45,7 @@ mod packs;
 mod parallel_reads;
 mod partition_rebuild;
 mod restore_plan;
+mod restore_refusals;
 mod shard_steps;
 mod sign_of_life;
 mod thinning_and_expiry;

@@ -23,10 +23,8 @@ use uuid::Uuid;
 /// The old cluster has gone on after its last backup, and may still run. These steps are beyond its reach.
 const EPOCH_STEP: i32 = coreline_formats::ids::LEADER_EPOCHS_OF_RESTORE;
 const _: () = assert!(EPOCH_STEP >= coreline_cluster::controller::departed_replicas::ROLLBACK_EPOCHS_MIN);
-const INDEX_STEP: u64 = 1 << 32;
+pub(crate) const INDEX_STEP: u64 = 1 << 32;
 const PRODUCER_ID_STEP: i64 = 1 << 32;
-/// A cluster counts as dead once it has missed this many backups.
-const SILENT_INTERVALS: i64 = 3;
 
 /// The nodes of a restored cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,39 +78,6 @@ pub fn incarnation_index(image: &ClusterImage) -> u64 {
 }
 
 impl Head {
-    /// Returns the plan that `node` can take part in, if a restore to these nodes has begun. A node that has lost its restored
-    /// disk must not: it would vote and lead as if it had forgotten nothing.
-    pub fn plan_to_join(&self, nodes: &Nodes, node: BrokerId) -> Option<&Plan> {
-        self.restore
-            .as_ref()
-            .filter(|plan| plan.nodes == *nodes && !(plan.has_started && plan.finished.contains(&node)))
-    }
-
-    /// Returns why a new restore should not begin, if there is a reason.
-    pub fn obstacle(&self, now_ms: i64) -> Option<String> {
-        let silent_ms = now_ms.saturating_sub(self.written_ms);
-        let needed_ms = self.interval_ms.saturating_mul(SILENT_INTERVALS);
-        match &self.restore {
-            Some(plan) if !plan.has_started => Some("a restore to other nodes has begun".to_owned()),
-            _ if silent_ms < needed_ms => Some(format!(
-                "the cluster wrote to its backup {} s ago, and may still be running; it counts as dead after {} s",
-                silent_ms.max(0) / 1000,
-                needed_ms.unsigned_abs().div_ceil(1000)
-            )),
-            _ => None,
-        }
-    }
-
-    /// Returns true if the backup with these metadata is that of a restored cluster which runs, and in which `node` has a place
-    /// that it has never taken. The node is then late for that restore, and another one would fence the cluster.
-    pub fn awaits(&self, image: &ClusterImage, node: BrokerId, now_ms: i64) -> bool {
-        let is_unseen = |voter: &Voter| voter.node == node && !image.controllers.contains_key(&voter.id);
-        let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
-        let has_place = image.voters.values().any(is_unseen) || partitions.any(|partition| partition.is_on(node));
-        let is_running = self.restore.is_none() && self.obstacle(now_ms).is_some();
-        self.metadata_index >= INDEX_STEP && is_running && has_place && !image.brokers.contains_key(&node)
-    }
-
     /// Begins a new restore of the backup with these metadata. Once this head is stored, no earlier cluster can change it.
     pub fn begin_restore(&mut self, old: &ClusterImage, nodes: Nodes, now_ms: i64, random: u64) -> &Plan {
         let last = last_epoch(old).max(self.restore.as_ref().map(|plan| plan.epoch));

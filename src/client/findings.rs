@@ -4,11 +4,11 @@
 //! [failure](Severity::Failure).
 
 use super::advice::FOR_SINGLE_REPLICA;
-use super::group_lag::{FOR_RETENTION, retention_warnings};
 use super::groups::TopicPartition;
 use super::in_words::counted;
 use super::quorum::{Quorum, progress_in_words};
 use super::status::{Broker, Problem, Status, Unavailable};
+use super::unread_record_warnings::{FOR_RETENTION, retention_warnings};
 use coreline_cluster::controller::object_store::production_of;
 use std::borrow::Cow;
 

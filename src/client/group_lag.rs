@@ -2,17 +2,14 @@
 
 use super::each_node::{NodeClient, on_each};
 use super::groups::share::age_in_words;
-use super::in_words::{counted, printable};
+use super::in_words::counted;
 use super::{check_with_reason, error_reason};
 use coreline_formats::Error;
 use coreline_formats::cold::Gather;
-use coreline_formats::protocol::usage::{GROUPS, ITEMS_MAX, RETENTION_WARNED, UsageRequest, UsageResponse, VERSION};
+use coreline_formats::protocol::usage::{GROUPS, ITEMS_MAX, UsageRequest, UsageResponse, VERSION};
 pub use coreline_formats::protocol::usage::{Lag, PartitionLag, Trend};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// How long `coreline status` reports that records have expired.
-const REPORTED_FOR_MS: i64 = 24 * 3_600_000;
 
 /// The lags of groups in their topics, by group.
 pub type GroupLags = BTreeMap<String, Vec<Lag>>;
@@ -116,27 +113,6 @@ pub fn in_words(lag: &Lag) -> String {
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
-
-/// Says that retention is about to overtake a group in a topic, and that it has done so lately.
-pub fn retention_warnings(lag: &Lag) -> Vec<String> {
-    let (group, topic) = (printable(&lag.group), &lag.topic);
-    let when = match lag.expires_in_ms {
-        _ if lag.retention_used >= 1.0 => "at any moment".to_owned(),
-        ..0 => "soon".to_owned(),
-        ms => format!("in {}", age_in_words(ms)),
-    };
-    let lost =
-        format!("{group} has lost {} of {topic} to retention or DeleteRecords", counted(lag.expired, "unread record"));
-    let warnings = [
-        (lag.expired > 0 && lag.expired_ago_ms < REPORTED_FOR_MS).then_some(lost),
-        (lag.retention_used >= RETENTION_WARNED)
-            .then(|| format!("{group} may lose unread records of {topic} to retention {when}")),
-    ];
-    warnings.into_iter().flatten().collect()
-}
-
-/// What to do about [`retention_warnings`].
-pub const FOR_RETENTION: &str = "Restart or add consumers, or gain time with: coreline topic alter TOPIC --config retention.ms=TIME (or retention.bytes)";
 
 /// Returns the figures of a lag as a JSON object.
 pub fn to_json(lag: &Lag) -> Value {

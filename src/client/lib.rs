@@ -16,6 +16,7 @@
 //! | `topic_changes` | create and delete topics, add partitions, delete records |
 //! | `topic_volumes` | the bytes and records that topics hold |
 //! | `topic_use`, `group_lag` | who uses topics; how late groups are |
+//! | `unread_record_warnings` | warn that retention overtakes a group |
 //! | `trash`, `last_backup` | the deleted topics; the backups |
 //! | `groups_blocking_undelete` | the groups that a topic would mislead if it came back |
 //! | `settings` | describe and change settings of topics and brokers |
@@ -106,6 +107,7 @@ pub mod topic_volumes;
 pub mod traffic;
 pub mod transactions;
 pub mod trash;
+pub mod unread_record_warnings;
 pub mod users;
 
 pub use admin::Admin;

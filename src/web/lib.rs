@@ -11,6 +11,7 @@
 //! | --- | --- |
 //! | `server` | accepts connections, reads requests, writes answers: for any [`server::Site`] |
 //! | `request`, `answer` | what came, and what goes back |
+//! | `host_and_origin_checks` | refuses requests from the pages of other sites |
 //! | `login` | who sends a request |
 //! | `site` | what a node serves, by path |
 //! | `endpoint` | metrics and health checks; the site of the metrics listener |
@@ -32,6 +33,7 @@ mod cluster_status;
 mod console;
 mod endpoint;
 mod history;
+mod host_and_origin_checks;
 mod in_process_client;
 mod login;
 mod manual;

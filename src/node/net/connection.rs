@@ -8,7 +8,8 @@
 //! The connection moves once all responses are written, and takes the bytes of later requests along that were already read.
 //!
 //! A listener with SASL has a gate in front of the service: it answers the requests with which a client authenticates, and
-//! closes the connection at any other one before that. The connection ends when the SCRAM credential of its login is deleted.
+//! closes the connection at any other one before that. The connection ends when the SCRAM credential of its login is deleted
+//! (`connection/deleted_users.rs`).
 //!
 //! A handler may ask to be told when the client has gone (`disconnect_detection.rs`). Only then is the socket read during a request.
 //!
@@ -18,6 +19,8 @@
 //! as long as its response says (KIP-219). Meanwhile the connection counts as idle: it is closed after
 //! `connections.max.idle.ms`, as in Kafka, and at once when the client is gone or the node stops. It moves to another
 //! shard only afterwards.
+
+mod deleted_users;
 
 use super::disconnect_detection::Presence;
 use super::frames::{Frame, FrameError, FrameReader, Peer};
@@ -30,7 +33,7 @@ use crate::cores::connection_hand_over::{ConnectionMover, Served};
 use crate::cores::connection_steering::Steering;
 use crate::metrics::{Latencies, Meters, RequestInfo};
 use crate::security::quota_usage::{KnownQuotas, Received, Usage};
-use crate::security::sasl_gate::{Answer, FIRST_LOGIN_WITHIN, Gate, LoggedIn, Message};
+use crate::security::sasl_gate::{Answer, FIRST_LOGIN_WITHIN, Gate, Message};
 use crate::security::{ServerSecurity, audit};
 use bytes::{Bytes, BytesMut};
 use coreline_audit::{Actor, Login};
@@ -46,7 +49,7 @@ use coreline_monitoring::traffic::{Client, Slot};
 use coreline_security::quota::QuotaKey;
 use coreline_security::server_login::{Expected, Turn};
 use coreline_security::time_quota::on_core;
-use coreline_security::{Mechanism, Principal, Rights};
+use coreline_security::{Principal, Rights};
 use coreline_shards::ShardId;
 use futures_util::future::{Either, select};
 use std::cell::{Cell, RefCell};
@@ -232,32 +235,6 @@ impl<S: Stream> Connection<S> {
             tracing::debug!(peer = %self.peer(), "connection closed: idle for {} ms", idle.as_millis());
             self.close_now();
         }
-    }
-
-    /// Closes the connection if the SCRAM credential with which its client has authenticated is deleted, and returns true then.
-    /// While the users do not change, this only compares two addresses.
-    pub(super) fn close_if_deleted(&self, service: &impl Service) -> bool {
-        let Session { login, identity, peer, .. } = &*self.session.borrow();
-        let Some(LoggedIn { mechanism: Mechanism::Scram(hash), .. }) = *login else { return false };
-        let is_deleted = !identity.by_token
-            && service.look(|image| {
-                let users = &image.security.scram;
-                if std::ptr::eq(self.found_in.borrow().as_ptr(), Arc::as_ptr(users)) {
-                    return false;
-                }
-                let exists = users.contains_key(&(identity.principal.name.clone(), hash));
-                if exists {
-                    self.found_in.replace(Arc::downgrade(users));
-                }
-                !exists
-            });
-        if is_deleted && !self.closing.get() {
-            tracing::info!(%peer, user = identity.principal.name.as_str(), "connection closed: the user's credential was deleted");
-        }
-        if is_deleted {
-            self.close_now();
-        }
-        is_deleted
     }
 
     /// Serves the connection until it ends or moves to another shard. Logs one line if it ends with an error. `unread` are

@@ -3,7 +3,7 @@
 //! ```text
 //!                         replicas   adding   removing
 //! before                  1 2 3
-//! asked for 4 2           4 2 1 3    4        1 3        until 4 and 2 are in sync (see `move_rules`)
+//! asked for 4 2           4 2 1 3    4        1 3        until 4 and 2 are in sync (see `reassignment_completion`)
 //!   then it is complete   4 2
 //!   or it was cancelled   2 1 3
 //! ```

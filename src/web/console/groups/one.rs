@@ -10,9 +10,10 @@ use crate::console::page_elements::{
 use crate::console::{Page, Tab};
 use crate::history::History;
 use crate::request::{Asked, Params};
-use coreline_client::group_lag::{Lag, in_words, known_age, retention_warnings};
+use coreline_client::group_lag::{Lag, in_words, known_age};
 use coreline_client::groups::share::{Progress, SHARE};
 use coreline_client::groups::{self, Description, Groups, Member, TopicPartition, rows};
+use coreline_client::unread_record_warnings::retention_warnings;
 use coreline_formats::Error;
 use coreline_formats::cold::Order;
 use coreline_security::Resource;
