@@ -13,11 +13,6 @@ const MERGE_EQUAL_FUNCTIONS: &str = "-Wl,--icf=all";
 const PACK_RELOCATIONS: &str = "-Wl,-z,pack-relative-relocs";
 /// With the value `off`, relocations are not packed: the wheel must also run on systems that are older than this one.
 const PACK_RELOCATIONS_SWITCH: &str = "CORELINE_PACK_RELOCATIONS";
-/// A linker script that places the functions of common requests side by side. A small request then runs through 100 pages
-/// of code instead of 300, each of which can miss the TLB. `scripts/packaging/hot-functions` writes it.
-const HOT_FUNCTIONS: &str = "src/packaging/hot_functions.ld";
-/// With the value `off`, the linker script is not used: the functions that it lacks are found best without it.
-const HOT_FUNCTIONS_SWITCH: &str = "CORELINE_HOT_FUNCTIONS";
 
 fn variable(name: &str) -> String {
     env::var(name).unwrap_or_default()
@@ -36,8 +31,6 @@ fn works(flag: &str, scratch: &Path) -> bool {
 
 fn main() {
     println!("cargo::rerun-if-changed=src/packaging/linker_flags.rs");
-    println!("cargo::rerun-if-changed={HOT_FUNCTIONS}");
-    println!("cargo::rerun-if-env-changed={HOT_FUNCTIONS_SWITCH}");
     println!("cargo::rerun-if-env-changed={PACK_RELOCATIONS_SWITCH}");
     // A program for another kind of machine cannot be tried here.
     if variable("PROFILE") != "release" || variable("HOST") != variable("TARGET") {
@@ -45,23 +38,13 @@ fn main() {
     }
     let scratch = PathBuf::from(variable("OUT_DIR"));
     let add = |flag: &str| {
-        let is_supported = works(flag, &scratch);
-        if is_supported {
+        if works(flag, &scratch) {
             println!("cargo::rustc-link-arg-bins={flag}");
         }
-        is_supported
     };
-    let is_gnu_ld = !add(MERGE_EQUAL_FUNCTIONS);
-    // The packages of scripts/packaging/release also run on systems that are older than this one, and their own profile orders the
-    // functions.
-    if variable("OPT_LEVEL") == "3" {
-        return;
-    }
-    if variable(PACK_RELOCATIONS_SWITCH) != "off" {
+    add(MERGE_EQUAL_FUNCTIONS);
+    // The packages of scripts/packaging/release, the only builds with level 3, also run on systems that are older than this one.
+    if variable("OPT_LEVEL") != "3" && variable(PACK_RELOCATIONS_SWITCH) != "off" {
         add(PACK_RELOCATIONS);
-    }
-    // GNU ld accepts the script, but takes minutes to match its patterns.
-    if !is_gnu_ld && variable(HOT_FUNCTIONS_SWITCH) != "off" {
-        add(&format!("-T{}/{HOT_FUNCTIONS}", variable("CARGO_MANIFEST_DIR")));
     }
 }

@@ -22,8 +22,3 @@ def test_crates_build_without_glommio(programs):
 @pytest.mark.long
 def test_workflows(programs):
     programs.run(tools.conda("actionlint", "actionlint=1.7.12") / "actionlint")
-
-
-@pytest.mark.long(minutes=15)
-def test_list_of_hot_functions_fits_the_code(programs):
-    programs.run("scripts/packaging/hot-functions", "--check")
