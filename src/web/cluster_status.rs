@@ -57,6 +57,12 @@ impl Answers {
         all.iter().find(|(known, _)| known == limits).map(|(_, answer)| answer.clone())
     }
 
+    /// Drops the answer for this user, which the metadata have shown to be outdated.
+    pub(super) fn forget(&self, user: &User) {
+        let limits = user.limits();
+        self.all().retain(|(known, _)| *known != limits);
+    }
+
     fn keep(&self, limits: Option<Limits>, answer: Answer) {
         let mut all = self.all();
         if all.len() >= ANSWERS_MAX {

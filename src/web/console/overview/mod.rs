@@ -41,7 +41,14 @@ const LAG_SECONDS_MIN: f64 = 10.0;
 
 pub(super) async fn page(app: &Arc<App>, asked: &Asked) -> Result<Page, Refusal> {
     let image = app.metadata().await?;
-    let answered = app.status(&asked.user).await;
+    let (availability, troubles) = availability(&image, asked);
+    let mut answered = app.status(&asked.user).await;
+    let says_healthy = matches!(&answered, Some(Ok(status)) if findings::is_healthy(&findings::of(status)));
+    // The cards are live, and must not stand beside a verdict from before the failure.
+    if says_healthy && troubles != Troubles::default() {
+        app.statuses.forget(&asked.user);
+        answered = app.status(&asked.user).await;
+    }
     let sees_nodes = asked.user.may(Operation::Describe, Resource::Cluster);
     let history = app.history();
     let (status, refresh) = status_and_refresh(answered.as_ref());
@@ -62,7 +69,7 @@ pub(super) async fn page(app: &Arc<App>, asked: &Asked) -> Result<Page, Refusal>
             }
         }
         div.cards {
-            (availability(&image, asked))
+            (availability)
             @if sees_nodes {
                 (traffic(&history))
                 @if let Some(status) = status { (fullest_disk(status)) }
@@ -112,8 +119,8 @@ fn overworked_cores(history: &History) -> impl Iterator<Item = Notice> {
     })
 }
 
-/// Counts what the metadata tell, which are always there.
-fn availability(image: &ClusterImage, asked: &Asked) -> Html {
+/// Counts what the metadata tell, which are always there. Returns the cards, and the troubles that they show.
+fn availability(image: &ClusterImage, asked: &Asked) -> (Html, Troubles) {
     let seen = image.visible_topics().filter(|topic| asked.user.may(Operation::Describe, Resource::Topic(&topic.name)));
     let (mut topics, mut partitions, mut troubles) = (0, 0, Troubles::default());
     for topic in seen {
@@ -125,12 +132,13 @@ fn availability(image: &ClusterImage, asked: &Asked) -> Html {
     let active = image.brokers.keys().filter(|broker| image.is_active(**broker)).count();
     let troubled = address(&["console", "topics"], &[("only", "troubled")]);
     let count = |count: i64| html! { @if count == 0 { "0" } @else { a.bad href=(troubled) { (number(count)) } } };
-    html! {
+    let cards = html! {
         (card("Active brokers", number(active as i64), format!("of {}", image.brokers.len())))
         (card("Partitions", number(partitions), format!("in {}", counted(number(topics), "topic"))))
         (card("Offline partitions", count(troubles.offline), "without a leader"))
         (card("Under-replicated partitions", count(troubles.under_replicated), "replicas not in sync"))
-    }
+    };
+    (cards, troubles)
 }
 
 fn fullest_disk(status: &Status) -> Html {
