@@ -387,7 +387,12 @@ mod tests {
                 "#the-disk-is-failing",
             ),
             (|s| s.brokers[0].problem = fault(), Kind::FaultyBroker, broker, "stalls.md"),
-            (|s| s.brokers[0].problem = Some(Problem::NoRack), Kind::NoRack, broker, "racks.md#add-racks-to-a-running-cluster"),
+            (
+                |s| s.brokers[0].problem = Some(Problem::NoRack),
+                Kind::NoRack,
+                broker,
+                "racks.md#add-racks-to-a-running-cluster",
+            ),
             // The words of a problem decide nothing.
             (
                 |s| s.brokers[0].problem = Some(Problem::Fault(Problem::NoRack.message().to_owned())),

@@ -41,6 +41,25 @@ impl SegmentWriter {
         result
     }
 
+    /// Writes and syncs all committed batches before the files change in another way, which may free space. So if a full disk
+    /// has room for the batches but not for the partition's state, the states are given up.
+    pub(crate) async fn write_out_before_change(self: &Rc<Self>, partition: &Rc<Partition>) -> IoResult<()> {
+        if !self.locks.lock_unless_stuck(partition).await? {
+            return Ok(());
+        }
+        let mut result = self.write_out_locked(partition, Limit::Committed, true, true).await;
+        let is_written = partition.with(|log| log.flushed_end() == log.ends().committed.0) == Some(true);
+        // The whole file goes, because a state that the disk has refused may be in it nevertheless.
+        if let Err(error) = &result
+            && is_written
+            && self.states.remove_if_disk_full(error).await.is_ok()
+        {
+            result = self.write_out_locked(partition, Limit::Committed, true, false).await;
+        }
+        self.locks.unlock(partition);
+        result
+    }
+
     /// As [`Self::write_out`]. The caller must hold the segments lock. `keeps_state` is false if files are about to
     /// change in another way than by a flush: then the partition's state is invalidated first, and no new one is
     /// written.
