@@ -49,9 +49,11 @@ impl SegmentWriter {
         }
         let mut result = self.write_out_locked(partition, Limit::Committed, true, true).await;
         let is_written = partition.with(|log| log.flushed_end() == log.ends().committed.0) == Some(true);
+        let has_sync_failed = !self.common.lifecycle.is_running();
         // The whole file goes, because a state that the disk has refused may be in it nevertheless.
         if let Err(error) = &result
             && is_written
+            && !has_sync_failed
             && self.states.remove_if_disk_full(error).await.is_ok()
         {
             result = self.write_out_locked(partition, Limit::Committed, true, false).await;
