@@ -229,8 +229,8 @@ impl Tiers {
                     else tells which of their objects belong to this one"
                     .to_owned(),
             next_step: format!(
-                "put the newest copy of {} back, and repeat the last restore if that copy is older. Only to continue \
-                 without the uploaded records, move the folder {} out of the store",
+                "put the newest copy of {} back, and repeat the last restore if that copy is from before it. Only to \
+                 continue without the uploaded records, move the folder {} out of the store",
                 self.bucket.key(led.id, "manifest"),
                 self.bucket.folder_of(led.id)
             ),

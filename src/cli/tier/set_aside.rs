@@ -110,7 +110,8 @@ fn list_as_json(found: &[Found]) -> String {
     let object = |Found { topic, id, object }: &Found| {
         json!({
             "topic": topic, "topic_id": id.topic.to_string(), "partition": id.index.0, "object": object.name(),
-            "first_offset": object.offsets.start, "last_offset": object.offsets.end - 1, "newest_ms": object.newest_ms,
+            "first_offset": object.offsets.start, "last_offset": object.offsets.end - 1,
+            "newest_ms": Some(object.newest_ms).filter(|newest| *newest != i64::MAX),
         })
     };
     format!("{:#}\n", json!({ "set_aside": Vec::from_iter(found.iter().map(object)) }))
