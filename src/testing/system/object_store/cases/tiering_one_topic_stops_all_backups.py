@@ -17,10 +17,11 @@ with single() as cluster:
     cluster.begin()
     code, said = cli("backup", "create", "--bootstrap-server", cluster.address(1))
     assert code == 1 and "coreline.backup.interval.ms" in said and cluster.command(1, "status")["backup"] is None, said
-    cluster.run("setting", "set", "coreline.backup.interval.ms=1h")
     cluster.create("large", [[1]], segment_bytes=1 << 20)
     cluster.create("payments", [[1]])
     assert cluster.produce("large", [0] * 40, 500_000) == 40
+    # Not before the records are there: a backup of only the first ones would be merged later, which uses up the quota.
+    cluster.run("setting", "set", "coreline.backup.interval.ms=1h")
     cluster.command(1, "backup", "create")
     cluster.kill(1)
     cluster.configure("remote.log.manager.copy.max.bytes.per.second=100")
