@@ -11,6 +11,9 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+/// The most timelines that a shard keeps for later requests. They take less than 1 MiB.
+const SPARE_TIMELINES_MAX: usize = 4096;
+
 /// What a connection remembers of a request while the request is handled: to record its latency, and to name the request
 /// in the log if the connection must be closed.
 #[derive(Clone, Debug)]
@@ -49,13 +52,16 @@ pub struct Latencies {
     answered: RefCell<BTreeMap<ApiKey, u64>>,
     /// `coreline.latency`: whether stages are recorded.
     stages: Cell<bool>,
+    /// The timelines of answered requests, so that a request need not allocate one.
+    #[allow(clippy::vec_box, reason = "the boxes are what is reused")]
+    spare: RefCell<Vec<Box<Timeline>>>,
 }
 
 impl Latencies {
     /// Creates the latencies of the shard with this index, without any request.
     pub fn new(shard: u16) -> Self {
         let histograms = RefCell::new(LatencyHistograms::new(shard, &BOUNDS_NANOS));
-        Self { histograms, answered: RefCell::default(), stages: Cell::new(true) }
+        Self { histograms, answered: RefCell::default(), stages: Cell::new(true), spare: RefCell::default() }
     }
 
     /// Switches the recording of stages on or off. Without stages only the number of requests is known.
@@ -64,8 +70,18 @@ impl Latencies {
     }
 
     /// Begins the timeline of a request that was complete in memory at `now`.
-    pub fn begin(&self, now: Monotonic) -> Timeline {
-        if self.stages.get() { Timeline::begin(now.nanos) } else { Timeline::unstamped() }
+    pub(crate) fn begin(&self, now: Monotonic) -> Box<Timeline> {
+        let mut timeline = self.spare.borrow_mut().pop().unwrap_or_default();
+        *timeline = if self.stages.get() { Timeline::begin(now.nanos) } else { Timeline::unstamped() };
+        timeline
+    }
+
+    /// Keeps the timeline of an answered request for [`Self::begin`].
+    pub(crate) fn reuse(&self, timeline: Box<Timeline>) {
+        let mut spare = self.spare.borrow_mut();
+        if spare.len() < SPARE_TIMELINES_MAX {
+            spare.push(timeline);
+        }
     }
 
     /// Returns the number of answered requests by API.
@@ -121,5 +137,24 @@ impl Latencies {
     /// Returns the totals of each API since the start. Their buckets are those of [`BOUNDS_NANOS`].
     pub fn totals(&self) -> Vec<(i16, Totals)> {
         self.histograms.borrow_mut().totals()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use coreline_monitoring::latency::Stage;
+
+    #[test]
+    fn a_request_gets_the_box_of_an_answered_one_without_its_stages() {
+        let latencies = Latencies::new(0);
+        let mut first = latencies.begin(Monotonic { nanos: 1 });
+        first.mark(Stage::Queue, 5);
+        latencies.reuse(first);
+        assert_eq!(latencies.spare.borrow().len(), 1);
+        assert_eq!(*latencies.begin(Monotonic { nanos: 7 }), Timeline::begin(7));
+        assert!(latencies.spare.borrow().is_empty());
+        (0..=SPARE_TIMELINES_MAX).for_each(|_| latencies.reuse(Box::default()));
+        assert_eq!(latencies.spare.borrow().len(), SPARE_TIMELINES_MAX);
     }
 }

@@ -330,7 +330,7 @@ impl<S: Stream> Connection<S> {
             if frames.reads() > reads {
                 read_at = now;
             }
-            let mut timeline = Box::new(shard.latencies.begin(read_at));
+            let mut timeline = shard.latencies.begin(read_at);
             timeline.mark(Stage::Queue, now.nanos);
             let result = self.serve_request(shard, frames, frame, timeline, core_nanos.get()).await;
             self.busy.set(false);
@@ -591,6 +591,7 @@ impl<S: Stream> Connection<S> {
         timeline.mark(Stage::Send, now.nanos);
         self.count_traffic(&shard.meters, now, info, len);
         shard.latencies.record(info, self.peer(), &timeline, || longest_stall(runtime, &timeline));
+        shard.latencies.reuse(timeline);
         Ok(())
     }
 
@@ -660,13 +661,12 @@ impl<S: Stream> Connection<S> {
         meters: Rc<Meters>,
         security: Arc<ServerSecurity>,
     ) {
-        let on_written = |now, sent: &[Sent]| {
+        let on_written = |now: Monotonic, sent: Sent| {
+            let Sent { info, timeline, bytes } = sent;
             self.last_active.set(now);
-            let peer = self.peer();
-            for Sent { info, timeline, bytes } in sent {
-                self.count_traffic(&meters, now, info, *bytes);
-                latencies.record(info, peer, timeline, || longest_stall(&runtime, timeline));
-            }
+            self.count_traffic(&meters, now, &info, bytes);
+            latencies.record(&info, self.peer(), &timeline, || longest_stall(&runtime, &timeline));
+            latencies.reuse(timeline);
         };
         match self.pipeline.write(&self.stream, || runtime.now(), on_written).await {
             // The connection is closed already, or moves.

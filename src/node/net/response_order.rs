@@ -118,7 +118,7 @@ impl Pipeline {
     }
 
     /// Writes responses until the pipeline is closed or a response says that the connection must be closed. The
-    /// responses before that one are written first. `on_written` gets the responses of each write. The rest is for
+    /// responses before that one are written first. `on_written` gets each response after its write. The rest is for
     /// [`Pipeline::abandon`].
     ///
     /// # Errors
@@ -127,7 +127,7 @@ impl Pipeline {
         &self,
         stream: &S,
         now: impl Fn() -> Monotonic,
-        on_written: impl Fn(Monotonic, &[Sent]),
+        on_written: impl Fn(Monotonic, Sent),
     ) -> IoResult<Result<(), Close>> {
         while let Some(mut first) = self.next().await {
             let Some(response) = self.ready(&mut first.response).await else {
@@ -151,7 +151,7 @@ impl Pipeline {
                     at = now();
                     ready.mark(Stage::Send, at);
                 }
-                on_written(at, &ready.sent);
+                ready.sent.into_iter().for_each(|sent| on_written(at, sent));
             }
             self.unfinished.set(self.unfinished.get() - count);
             self.finished.notify_all();

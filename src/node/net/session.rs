@@ -153,7 +153,7 @@ pub struct RequestContext {
     /// The connection's session. Hold no borrow across an await.
     pub session: Rc<RefCell<Session>>,
     /// The latency stages so far. In a box, because the context and the response pass through many futures, each of which
-    /// would copy them.
+    /// would copy them. The shard reuses the box once the response is written.
     pub timeline: Box<Timeline>,
     /// What the client may do. Each handler asks here before it does anything, or tells that something exists.
     pub rights: Rights,
