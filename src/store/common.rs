@@ -1,11 +1,11 @@
 //! What nearly every part of a store needs.
 
 use crate::counters::Counters;
+use crate::lifecycle::Lifecycle;
 use crate::partition::map::Partitions;
 use crate::partition::truncation_lock::Turns;
 use crate::partition_load::Activity;
 use crate::read_budget::ReadBudget;
-use crate::state_and_write_failures::Lifecycle;
 use crate::types::StoreOptions;
 use coreline_io::Runtime;
 use std::rc::Rc;

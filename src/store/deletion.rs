@@ -8,13 +8,13 @@
 
 use crate::commit::Committer;
 use crate::common::Common;
+use crate::lifecycle::RETRY_AFTER;
 use crate::partition::tail::RemovedRuns;
 use crate::partition::{Partition, Phase};
 use crate::recovery::Loader;
 use crate::recovery::journal_contents::JournalContents;
 use crate::recovery::refused_partitions::RefusedRecords;
 use crate::shared::late_deletions::LoadHold;
-use crate::state_and_write_failures::RETRY_AFTER;
 use crate::storage::Storage;
 use crate::types::{Role, StoreError};
 use coreline_formats::ids::PartitionId;

@@ -5,7 +5,7 @@
 //!
 //! A truncation frees little, but a follower learns of its leader's deletions only afterwards. So it may take half of the reserve.
 
-use crate::state_and_write_failures::{Lifecycle, RETRY_AFTER};
+use crate::lifecycle::{Lifecycle, RETRY_AFTER};
 use bytes::Bytes;
 use coreline_formats::ids::mix;
 use coreline_io::sync::{Notify, Permit, Semaphore};

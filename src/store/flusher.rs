@@ -3,9 +3,9 @@
 
 use crate::common::Common;
 use crate::flush_queue::queue::Limit;
+use crate::lifecycle::RETRY_AFTER;
 use crate::partition::{Partition, Phase};
 use crate::recovery::Loader;
-use crate::state_and_write_failures::RETRY_AFTER;
 use crate::storage::Storage;
 use crate::types::Role;
 use coreline_io::{IoError, IoErrorKind};

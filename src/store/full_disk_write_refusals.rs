@@ -9,8 +9,8 @@
 
 use crate::common::Common;
 use crate::journal::Journal;
+use crate::lifecycle::DISK_FULL_CODE;
 use crate::shared::shared_disk::Space;
-use crate::state_and_write_failures::DISK_FULL_CODE;
 use crate::types::{AppendError, StoreOptions};
 use coreline_formats::protocol::topic_name::{AUDIT_TOPIC, OFFSETS_TOPIC, STATE_TOPIC};
 use coreline_io::sync::Notify;

@@ -23,11 +23,11 @@
 use crate::checkpoints::states::Invalidated;
 use crate::commit::Committer;
 use crate::common::Common;
+use crate::lifecycle::storage_full;
 use crate::partition::carried_state::Handed;
 use crate::partition::truncation_lock::Turn;
 use crate::partition::{Log, Partition, Phase};
 use crate::recovery::Loader;
-use crate::state_and_write_failures::storage_full;
 use crate::storage::Storage;
 use crate::types::{Offer, Role, StoreError};
 use coreline_formats::error_code::ErrorCode;

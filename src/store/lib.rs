@@ -2,7 +2,7 @@
 //!
 //! [`LogStore`] is a facade over parts that own their data. A part holds handles only to parts that come earlier in this table, so
 //! calls go one way. Where a lower part needs work from a higher one, it adds to a queue (`flush_queue`, `cleaner_queue`,
-//! `corrupt_replicas`) or sends a notification (`state_and_write_failures`). The parts share layer 1 through `Common`, and
+//! `corrupt_replicas`) or sends a notification (`lifecycle`). The parts share layer 1 through `Common`, and
 //! those from layer 5 on share layers 2 to 4 through `Storage`. `api/open.rs` builds the parts.
 //!
 //! | layer | module | main types | purpose |
@@ -13,7 +13,7 @@
 //! | 1 | `partition` | `Partitions`, `Log`, `Turns` | the state of each log in memory; no I/O |
 //! | 1 | `producer_lifetime` | | when producers expire whose batches are replayed or copied |
 //! | 1 | `read_budget` | `ReadBudget` | shares the disk between commits and bulk reads |
-//! | 1 | `state_and_write_failures` | `Lifecycle` | open, closing or stopped; failed writes and a full disk |
+//! | 1 | `lifecycle` | `Lifecycle` | open, closing or stopped; failed writes and a full disk |
 //! | 1 | `common` | `Common` | one handle to this layer |
 //! | 2 | `disk_reserve` | `Reserve` | disk space for deletions on a full disk |
 //! | 2 | `failing_partitions` | `FailingPartitions` | partitions on which compaction, retention or readers are stuck |
@@ -69,6 +69,7 @@ mod full_disk_write_refusals;
 mod hand_over;
 mod indexes;
 mod journal;
+mod lifecycle;
 mod partition;
 mod partition_load;
 mod producer_lifetime;
@@ -82,7 +83,6 @@ mod segment_locks;
 mod segments;
 mod shared;
 mod shutdown;
-mod state_and_write_failures;
 mod storage;
 mod truncation;
 mod types;

@@ -251,7 +251,7 @@ const STORE_LAYERS: &[&str] = &[
     "partition",
     "producer_lifetime",
     "read_budget",
-    "state_and_write_failures",
+    "lifecycle",
     "common",
     "disk_reserve",
     "failing_partitions",

@@ -10,8 +10,8 @@
 use crate::commit::Committer;
 use crate::commit::fair_share::{HeavyWrite, WindowTurn};
 use crate::flush_queue::queue::Limit;
+use crate::lifecycle::DISK_FULL_CODE;
 use crate::partition::{Lane, Log, Partition};
-use crate::state_and_write_failures::DISK_FULL_CODE;
 use crate::types::{CommitTimes, Role};
 use coreline_formats::log::log_config::Durability;
 use coreline_io::{IoErrorKind, TaskGroup};

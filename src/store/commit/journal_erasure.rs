@@ -10,7 +10,7 @@
 
 use crate::commit::Committer;
 use crate::journal::old_bytes::ErasureStep;
-use crate::state_and_write_failures::{RETRY_AFTER, storage_full};
+use crate::lifecycle::{RETRY_AFTER, storage_full};
 use crate::types::FatalReason;
 use coreline_formats::ids::{PartitionId, TopicId};
 use coreline_formats::protocol::compact_topic::JournalErasure;

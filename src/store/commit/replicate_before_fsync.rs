@@ -9,8 +9,8 @@
 //! | because its disk is full | It has *retracted* them, and rejects appends until the controller has raised the epoch. |
 
 use crate::commit::Committer;
+use crate::lifecycle::DISK_FULL_CODE;
 use crate::partition::Log;
-use crate::state_and_write_failures::DISK_FULL_CODE;
 use crate::types::{AppendError, Offer, OfferHook};
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 

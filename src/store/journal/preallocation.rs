@@ -4,7 +4,7 @@
 //! requests, that goes on for minutes.
 
 use crate::journal::Journal;
-use crate::state_and_write_failures::Lifecycle;
+use crate::lifecycle::Lifecycle;
 use bytes::Bytes;
 use coreline_io::{File, OpenOptions, WriteSyncError};
 use std::rc::Rc;

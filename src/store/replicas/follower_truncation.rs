@@ -10,12 +10,12 @@
 //! Each record has the epoch of the leader that wrote it, and an epoch has one leader. So two logs with the same last
 //! epoch are the same up to the end of the shorter one.
 
+use crate::lifecycle::RETRY_AFTER;
 use crate::partition::{Log, Partition};
 use crate::reads::read::{check_epoch, with_ends};
 use crate::replicas::corruption_found_by_reads::UNREADABLE;
 use crate::replicas::follower_append::last_epoch;
 use crate::replicas::{CheckRole, Diverged, Replicas, check_follows};
-use crate::state_and_write_failures::RETRY_AFTER;
 use crate::types::{EndOffsets, ReadError, Role, not_leader, read_failed};
 use coreline_cluster::replication::truncation_refusal::PlannedTruncation;
 use coreline_formats::error_code::ErrorCode;

@@ -13,9 +13,9 @@
 use crate::file_names::{EPOCHS_FILE, LOG_START_FILE};
 use crate::files::guard::{Flush, WriteGuard};
 use crate::flush_queue::queue::Limit;
+use crate::lifecycle::storage_full;
 use crate::partition::{Flushed, Partition, Piece};
 use crate::segments::SegmentWriter;
-use crate::state_and_write_failures::storage_full;
 use bytes::Bytes;
 use coreline_formats::log::log_start;
 use coreline_formats::log::segment::{FileKind, file_name};

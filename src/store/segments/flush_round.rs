@@ -14,9 +14,9 @@
 use crate::file_names::{EPOCHS_FILE, NEXT_EPOCHS_FILE};
 use crate::files::guard::StagedFiles;
 use crate::flush_queue::queue::Limit;
+use crate::lifecycle::StoreState;
 use crate::partition::Partition;
 use crate::segments::SegmentWriter;
-use crate::state_and_write_failures::StoreState;
 use coreline_formats::log::segment::FileKind;
 use coreline_io::{IoError, IoErrorKind, IoResult};
 use futures_util::{StreamExt, stream};

@@ -607,7 +607,7 @@ fn deleted_files_go_without_their_delay_for_a_while_after_the_disk_was_full() {
         let config = LogConfig { deletes: true, file_delete_delay_ms: 3_600_000, ..small_config() };
         let store = filled(node, &Fatals::default(), 11, config).await;
         flush(&store, id(0)).await;
-        store.common.lifecycle.space_ran_out("segment", &crate::state_and_write_failures::storage_full());
+        store.common.lifecycle.space_ran_out("segment", &crate::lifecycle::storage_full());
         store.common.lifecycle.disk_has_space();
         for start in [2, 4] {
             store.log(id(0)).delete_local_records(Offset(start)).await.expect("deleted");
