@@ -40,6 +40,7 @@ impl LongWork {
     }
 
     /// Keeps all work waiting while the result lives.
+    #[doc(hidden)] // For the tests of other crates.
     pub fn occupy(&self) -> coreline_io::sync::Permit {
         self.turn.try_acquire(1).expect("no work runs")
     }

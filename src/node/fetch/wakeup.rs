@@ -236,6 +236,7 @@ impl Watches {
     }
 
     /// Returns how many fetches of this shard wait.
+    #[doc(hidden)] // For the tests of other crates.
     pub fn waiting(&self) -> usize {
         self.waiting.borrow().len()
     }

@@ -288,6 +288,7 @@ impl ServerSecurity {
     }
 
     /// Returns the number of clients that have used something of a quota lately.
+    #[doc(hidden)] // For the tests of other crates.
     pub fn accounts(&self) -> usize {
         self.ledger.len()
     }

@@ -30,6 +30,7 @@ impl Stores {
     }
 
     /// See [`LogStore::low_watermarks`].
+    #[doc(hidden)] // For the tests of other crates.
     pub fn low_watermarks(&self) -> usize {
         self.all().map(|(store, _)| store.low_watermarks()).sum()
     }
