@@ -6,7 +6,7 @@
 use crate::types::{FatalReason, StoreOptions};
 use coreline_formats::error_code::ErrorCode;
 use coreline_io::sync::{Notified, Notify};
-use coreline_io::{IoError, IoErrorKind, Monotonic, Runtime};
+use coreline_io::{IoError, IoErrorKind, IoResult, Monotonic, Runtime};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
@@ -76,6 +76,15 @@ impl Lifecycle {
     /// True until the store has stopped or died.
     pub(crate) fn is_running(&self) -> bool {
         matches!(self.state.get(), StoreState::Open | StoreState::Closing)
+    }
+
+    /// Fails once the store is dead. Flushes ask before they sync: the kernel reports a lost write only once, so a
+    /// second sync would succeed without the data, and the journal would free its copy.
+    pub(crate) fn check_alive(&self) -> IoResult<()> {
+        match self.state.get() {
+            StoreState::Dead => Err(IoError::new("flush", std::io::Error::other("the store has failed"))),
+            _ => Ok(()),
+        }
     }
 
     /// Refuses further appends. Earlier ones are still committed and flushed.

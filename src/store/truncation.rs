@@ -10,6 +10,7 @@ use crate::common::Common;
 use crate::file_names::{CHECKPOINT_FILE, EPOCHS_FILE};
 use crate::files::PartitionPath;
 use crate::files::guard::WriteGuard;
+use crate::flush_queue::queue::Limit;
 use crate::partition::tail::RemovedRuns;
 use crate::partition::{Partition, Phase};
 use crate::reads::read::with_ends;
@@ -112,7 +113,7 @@ impl Truncation {
         let _waiting = self.storage.flush_queue.suspend_pacing();
         partition.with(|log| log.hold());
         self.commits.joined_is_committed(partition).await;
-        if let Err(error) = self.storage.segments.write_out_before_change(partition).await {
+        if let Err(error) = self.storage.segments.write_out(partition, Limit::Committed, true).await {
             // A swap that waits for space keeps the segments locked.
             let is_swapping = partition.with(|log| log.is_swapping()) == Some(true);
             if flush == Flush::Required || error.kind != IoErrorKind::StorageFull || is_swapping {

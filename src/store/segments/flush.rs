@@ -41,27 +41,6 @@ impl SegmentWriter {
         result
     }
 
-    /// Writes and syncs all committed batches before the files change in another way, which may free space. So if a full disk
-    /// has room for the batches but not for the partition's state, the states are given up.
-    pub(crate) async fn write_out_before_change(self: &Rc<Self>, partition: &Rc<Partition>) -> IoResult<()> {
-        if !self.locks.lock_unless_stuck(partition).await? {
-            return Ok(());
-        }
-        let mut result = self.write_out_locked(partition, Limit::Committed, true, true).await;
-        let is_written = partition.with(|log| log.flushed_end() == log.ends().committed.0) == Some(true);
-        let has_sync_failed = !self.common.lifecycle.is_running();
-        // The whole file goes, because a state that the disk has refused may be in it nevertheless.
-        if let Err(error) = &result
-            && is_written
-            && !has_sync_failed
-            && self.states.remove_if_disk_full(error).await.is_ok()
-        {
-            result = self.write_out_locked(partition, Limit::Committed, true, false).await;
-        }
-        self.locks.unlock(partition);
-        result
-    }
-
     /// As [`Self::write_out`]. The caller must hold the segments lock. `keeps_state` is false if files are about to
     /// change in another way than by a flush: then the partition's state is invalidated first, and no new one is
     /// written.
@@ -111,6 +90,7 @@ impl SegmentWriter {
                 Limit::To(end) => Some((log.next_piece(end, bytes_max)?, None, end)),
             });
             let Some((piece, producers, end)) = piece.flatten() else { return Ok(()) };
+            self.common.lifecycle.check_alive()?;
             // For each piece: the flush may take long, and the topic's durability may change meanwhile.
             let guard = self.files.prepare_flush(partition).await?;
             self.states.remember_producers(partition.id, producers);
@@ -244,6 +224,7 @@ impl SegmentWriter {
     /// start. The caller releases the journal's copy afterwards ([`Self::release_synced`]), if it
     /// [may](crate::journal::Journal::may_release).
     pub(crate) async fn sync_segments(self: &Rc<Self>, partition: &Rc<Partition>) -> IoResult<()> {
+        self.common.lifecycle.check_alive()?;
         let state = partition.with(|log| (log.flushed(), log.files.has_surplus()));
         let Some((Flushed { segment: base, end, is_synced }, has_surplus)) = state else { return Ok(()) };
         if !is_synced || has_surplus {

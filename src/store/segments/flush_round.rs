@@ -147,6 +147,7 @@ impl SegmentWriter {
         {
             return Ok(());
         }
+        self.common.lifecycle.check_alive()?;
         let (partition, flushed) = dirty[0];
         let path = self.files.segment_path(partition, flushed.segment, FileKind::Log);
         self.files.sync_file_system(&path).await.map_err(|e| self.common.lifecycle.sync_failed(e))?;

@@ -15,16 +15,18 @@ impl SegmentWriter {
     /// segments locks. `writes_new` is false if other changes of the files will follow: then no state is
     /// written.
     ///
-    /// If a full disk has no space for the states, the journal keeps the records. But once its writer needs a free
-    /// file, all states are invalidated instead: without them, a restart after a crash takes longer, but appends need
-    /// not wait until others free space on the disk.
+    /// If a full disk has no space for the states, the journal keeps the records. But once the journal's writer or a
+    /// truncation waits for this, all states are invalidated instead: without them, a restart after a crash takes longer,
+    /// but nobody need wait until others free space on the disk.
     pub(crate) async fn release_synced(
         self: &Rc<Self>,
         partitions: &[&Rc<Partition>],
         writes_new: bool,
     ) -> IoResult<()> {
+        let is_awaited = || self.journal.needs_free_file() || partitions.iter().any(|p| is_about_to_change(p));
         match self.states.update(partitions, writes_new).await {
-            Err(error) if error.kind == IoErrorKind::StorageFull && self.journal.needs_free_file() => {
+            Err(error) if error.kind == IoErrorKind::StorageFull && is_awaited() => {
+                // The whole file goes, because a state that the disk has refused may be in it nevertheless.
                 self.states.remove_all().await?;
             }
             updated => updated?,
@@ -55,4 +57,9 @@ impl SegmentWriter {
         }
         self.lists.write_if_due().await;
     }
+}
+
+/// Returns true if a log is held for a change of its files, such as a truncation, which may be what frees the disk.
+fn is_about_to_change(partition: &Partition) -> bool {
+    !partition.leaving.get() && partition.with(|log| log.is_held()) == Some(true)
 }

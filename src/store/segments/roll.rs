@@ -118,6 +118,7 @@ impl SegmentWriter {
 
     /// Syncs the segment at `base`, truncates its padding, and completes its indexes. Invalidates the state checkpoint first.
     pub(crate) async fn complete_files(&self, partition: &Rc<Partition>, base: i64) -> IoResult<()> {
+        self.common.lifecycle.check_alive()?;
         let guard = self.files.invalidate(partition).await?;
         let state = partition.with(|log| {
             let size = log.flushed_size_of(base)?;

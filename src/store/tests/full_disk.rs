@@ -1,6 +1,7 @@
 //! Tests of a node that starts on a full disk: it serves reads, and deletions make room for appends.
 
 use super::harness::*;
+use crate::flush_queue::queue::Limit;
 use crate::*;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::Offset;
@@ -330,6 +331,58 @@ fn a_truncation_takes_the_reserve_for_its_rewrite_number() {
         };
         let (truncated, ()) = join(store.log(id(0)).truncate(Offset(1)), frees_space).await;
         assert_eq!(truncated.expect("there is a reserve for it").log_end, Offset(1));
+    });
+    assert!(fatals.borrow().is_empty());
+}
+
+/// To see it fail, let `is_about_to_change` return false.
+#[test]
+fn states_without_room_end_before_a_truncation() {
+    let (world, node) = world(17);
+    let fatals = Fatals::default();
+    let has_states = || paths(&node).iter().any(|path| path.ends_with("/states"));
+    world.block_on(async {
+        let store = open_idle(&node, &fatals).await;
+        let append = |number| store.append(id(0), batch_of(&[number], 100), LOCAL);
+        append(0).await.expect("acked");
+        flush(&store, id(0)).await;
+        append(1).await.expect("acked");
+        assert!(has_states());
+        node.disk_faults(|f| f.no_room(DiskOp::Write, "/states"));
+        let truncated = store.log(id(0)).truncate(Offset(1)).await;
+        assert_eq!(truncated.expect("it needs no state").log_end, Offset(1));
+        assert!(!has_states());
+    });
+    assert!(fatals.borrow().is_empty());
+}
+
+/// With several disks, the process outlives the store. To see it fail, remove `check_alive` from `sync_segments`.
+#[test]
+fn a_sync_that_finds_no_room_before_a_truncation_is_not_repeated() {
+    let (world, node) = world(18);
+    let fatals = Fatals::default();
+    let reserve = || node.files().iter().find(|(path, _)| path.ends_with("reserve")).map_or(0, |(_, len)| *len);
+    world.block_on(async {
+        let options = StoreOptions { reserve_bytes: RESERVE, ..small_options(0, &fatals) };
+        let store = open_assigned(&node, options, [spec(0, 0, small_config())]).await;
+        store.keep_reserve();
+        until(&node, || reserve() == RESERVE).await;
+        for number in 0..2 {
+            store.append(id(0), batch_of(&[number], 100), LOCAL).await.expect("acked");
+        }
+        let partition = store.common.partitions.get_active(id(0)).expect("assigned");
+        node.disk_faults(|f| f.no_room_at_sync("0.log", 0));
+        store.log(id(0)).truncate(Offset(1)).await.expect_err("the sync fails");
+        assert_eq!(fatals.take(), [FatalReason::SegmentSync]);
+        store.storage.segments.write_out(&partition, Limit::Committed, true).await.expect_err("the store is dead");
+        assert!(store.storage.journal.all_live().count() > 0, "only the journal has the records");
+        assert_eq!(reserve(), RESERVE);
+    });
+    node.crash();
+    node.restart();
+    world.block_on(async {
+        let store = open(&node, &fatals, 1, 0).await;
+        assert_eq!(read_all(&store, id(0), 0, 100_000).await, [(0, 0), (1, 1)]);
     });
     assert!(fatals.borrow().is_empty());
 }

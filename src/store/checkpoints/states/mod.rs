@@ -41,8 +41,8 @@
 //! have failed. A store that was closed in time leaves no file.
 //!
 //! If a full disk has no space for a new state, the old state remains valid, and the batches after it stay in the
-//! journal. When the journal needs to reuse their file, `states` is deleted, and the next startup reads the
-//! directories.
+//! journal. When the journal needs to reuse their file, or a truncation waits for the flush, `states` is deleted, and
+//! the next startup reads the directories.
 
 pub(crate) mod file;
 
