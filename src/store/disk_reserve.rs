@@ -3,7 +3,8 @@
 //! is tried once more. What it leaves is for others that failed at the same time: a topic may have many partitions on
 //! the shard. The file is created again when there is space.
 //!
-//! A truncation frees little, but a follower learns of its leader's deletions only afterwards. So it may take half of the reserve.
+//! A truncation frees little, but a follower learns of its leader's deletions only afterwards. So it may take half of the reserve:
+//! for its journal entry, its rewrite number, and the indexes and producer snapshots of the flush that precedes it.
 
 use crate::lifecycle::{Lifecycle, RETRY_AFTER};
 use bytes::Bytes;

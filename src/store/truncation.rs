@@ -25,7 +25,7 @@ use coreline_formats::log::index::{TIME_ENTRY_LEN, TimeEntry, valid_offset_index
 use coreline_formats::log::journal::Entry;
 use coreline_formats::log::leader_epochs::LeaderEpochs;
 use coreline_formats::log::segment::{FileKind, file_name, parse_file_name};
-use coreline_io::{IoError, IoErrorKind};
+use coreline_io::{IoError, IoErrorKind, IoResult};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
@@ -113,7 +113,7 @@ impl Truncation {
         let _waiting = self.storage.flush_queue.suspend_pacing();
         partition.with(|log| log.hold());
         self.commits.joined_is_committed(partition).await;
-        if let Err(error) = self.storage.segments.write_out(partition, Limit::Committed, true).await {
+        if let Err(error) = self.flush_held(flush, partition).await {
             // A swap that waits for space keeps the segments locked.
             let is_swapping = partition.with(|log| log.is_swapping()) == Some(true);
             if flush == Flush::Required || error.kind != IoErrorKind::StorageFull || is_swapping {
@@ -127,6 +127,36 @@ impl Truncation {
         let changed = changed?;
         self.loader.load(partition).await?;
         Ok(changed)
+    }
+
+    /// Writes and syncs all committed batches of a log that is held. If the change needs that, indexes and producer
+    /// snapshots may take half of the reserve: the change may be the only way to free the disk.
+    async fn flush_held(&self, flush: Flush, partition: &Rc<Partition>) -> IoResult<()> {
+        // The segments come before the reserve, as in retention. Otherwise both could wait for each other.
+        if !self.storage.locks.lock_unless_stuck(partition).await? {
+            return Ok(());
+        }
+        let write_out = || self.storage.segments.write_out_locked(partition, Limit::Committed, true, true);
+        // A sync that has found no space has ended the store.
+        let lacks_space = |result: &IoResult<()>| {
+            result.as_ref().is_err_and(|error| error.kind == IoErrorKind::StorageFull)
+                && self.common.lifecycle.is_running()
+        };
+        let mut result = write_out().await;
+        if lacks_space(&result)
+            && flush == Flush::Required
+            && partition.with(|log| log.has_side_files_next()) == Some(true)
+        {
+            let alone = self.storage.reserve.spend_half(&self.common.rt, &self.common.lifecycle).await;
+            result = write_out().await;
+            drop(alone);
+            // Until now, the batches of the next segment were refused, like those of all other logs.
+            if lacks_space(&result) {
+                result = write_out().await;
+            }
+        }
+        self.storage.locks.unlock(partition);
+        result
     }
 
     async fn cut_held(

@@ -263,6 +263,11 @@ impl Log {
         (pair[1].base <= self.flushed_end).then_some(pair[0].base)
     }
 
+    /// Returns true if a flush continues with indexes, snapshots or other small files, and not with batches.
+    pub(crate) fn has_side_files_next(&self) -> bool {
+        self.flushed_end == self.committed_end || self.to_seal().is_some()
+    }
+
     /// Returns true if batches were appended since the load, or replayed from the journal by it.
     pub(crate) fn is_touched(&self) -> bool {
         self.touched

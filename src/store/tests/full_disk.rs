@@ -93,18 +93,13 @@ fn a_move_of_the_start_frees_it_too() {
     }
 }
 
+fn idle_options(fatals: &Fatals) -> StoreOptions {
+    StoreOptions { journal_files: 4, flush_bytes: 1 << 20, unflushed_bytes_max: 1 << 20, ..dying_options(0, fatals) }
+}
+
 /// Opens a store with one partition, which flushes nothing by itself.
 async fn open_idle(node: &SimNode, fatals: &Fatals) -> Store {
-    let options = StoreOptions {
-        journal_files: 4,
-        flush_bytes: 1 << 20,
-        unflushed_bytes_max: 1 << 20,
-        ..dying_options(0, fatals)
-    };
-    let store = LogStore::open(node.runtime(), options).await.expect("the store opens");
-    store.assign(spec(0, 0, small_config()));
-    store.assignments_complete();
-    store
+    open_assigned(node, idle_options(fatals), [spec(0, 0, small_config())]).await
 }
 
 /// ```text
@@ -385,4 +380,38 @@ fn a_sync_that_finds_no_room_before_a_truncation_is_not_repeated() {
         assert_eq!(read_all(&store, id(0), 0, 100_000).await, [(0, 0), (1, 1)]);
     });
     assert!(fatals.borrow().is_empty());
+}
+
+/// The flush before the truncation must seal the first of 2 segments. To see it fail, let `has_side_files_next` return
+/// false: nobody spends the reserve.
+#[test]
+fn a_truncation_takes_the_reserve_for_a_snapshot_or_an_index() {
+    for file in [".snapshot", ".timeindex"] {
+        let (world, node) = world(19);
+        let fatals = Fatals::default();
+        let reserve = || node.files().iter().find(|(path, _)| path.ends_with("reserve")).map_or(0, |(_, len)| *len);
+        let batch = |number: u64| with_producer(&[number], 9_000, Some((number as i64, 0, 0)));
+        world.block_on(async {
+            let options = StoreOptions { reserve_bytes: RESERVE, ..idle_options(&fatals) };
+            let store = open_assigned(&node, options, [spec(0, 0, small_config())]).await;
+            store.keep_reserve();
+            until(&node, || reserve() == RESERVE).await;
+            for number in 0..15 {
+                store.append(id(0), batch(number), LOCAL).await.expect("acked");
+            }
+            node.disk_faults(|f| {
+                f.no_room(DiskOp::Write, file);
+                f.slow(DiskOp::Sync, "reserve", Duration::from_millis(10));
+            });
+            let frees_space = async {
+                until(&node, || reserve() == RESERVE / 2).await;
+                node.disk_faults(|f| f.clear());
+            };
+            let truncates = async { store.log(id(0)).truncate(Offset(1)).await.expect("there is a reserve for it") };
+            let (truncated, ()) = join(truncates, frees_space).await;
+            assert_eq!(truncated.log_end, Offset(1), "{file}");
+            assert_eq!(read_all(&store, id(0), 0, 100_000).await, [(0, 0)], "{file}");
+        });
+        assert!(fatals.borrow().is_empty());
+    }
 }
