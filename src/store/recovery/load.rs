@@ -336,12 +336,24 @@ impl Loader {
         if partition.spec.borrow().role != Role::Alone {
             log.expect_truncation(log.end().max(producers_to));
         }
+        // Segments may be deleted while only the journal has the new log start offset. If none is left, the log seems to end
+        // at the old one.
+        let journal_end = recovered.map_or(0, |r| r.end_after(0));
+        let reached = journal_end.max(producers_to).max(self.contents.flushed_to(partition.id).unwrap_or(0));
         if let Some(recovered) = recovered {
             self.replay(partition, &mut log, recovered, (new_start, producers_to)).await?;
         }
         // From here on the partition's files may differ from what the journal says about flushes.
         self.contents.forget_flushes(partition.id);
         if new_start > log.end() {
+            if new_start > reached && partition.spec.borrow().role != Role::Follower {
+                tracing::warn!(
+                    partition = %partition.dir_name(),
+                    start = new_start,
+                    end = log.end(),
+                    "the log ends before its log start offset; restarting it empty at that offset"
+                );
+            }
             log = self.start_over(partition, &log, new_start, producers_to).await?;
         }
         // A log start offset that came from the file need not be written to it again, unless an earlier release wrote it.
@@ -378,6 +390,7 @@ impl Loader {
     /// Empties a log that ends before its start, and continues it at `start`. This happens to a follower that was away
     /// until its leader had deleted the records which it needs next. It also happens if a power loss took records that
     /// were written but not synced, after the first of them were deleted: their offsets must not be assigned again.
+    /// And it happens without any loss after a crash that follows the deletion of all segments.
     async fn start_over(
         self: &Rc<Self>,
         partition: &Rc<Partition>,
@@ -392,8 +405,6 @@ impl Loader {
         let is_follower = partition.spec.borrow().role == Role::Follower;
         if is_follower {
             tracing::info!(partition = %partition_name, start, end, "the log ends before the leader's log start offset; restarting it at that offset");
-        } else {
-            tracing::warn!(partition = %partition_name, start, end, "the log ends before its log start offset; restarting it empty at that offset");
         }
         // Transactions may have ended in what a follower lacks. So it knows the producers only if its leader has told them.
         let keeps_producers = !is_follower || start <= producers_to;
