@@ -8,11 +8,10 @@ use coreline_cluster::settings::cluster_values;
 use coreline_config::{self as config, BrokerConfig, DynamicValues, Key};
 use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
-use coreline_io::{Runtime, TaskGroup};
 use coreline_jobs::Kind;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::time::Duration;
 
 /// The pause before a refused topic is asked for again.
@@ -78,8 +77,7 @@ impl InternalTopic {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
                 tracing::warn!("failed to create topic {}; will retry: {}", self.name, error.message);
-                let retry = self.retry(shard.runtime.clone(), Rc::downgrade(shard));
-                drop(shard.runtime.spawn(TaskGroup::Background, "internal topic", retry));
+                shard.spawn_until_shutdown("internal topic", self.retry(Rc::clone(shard)));
                 new.insert(shard.jobs.track(Kind::Coordinator, self.name))
             }
         };
@@ -94,10 +92,9 @@ impl InternalTopic {
     }
 
     /// Ends the job once the topic exists, also if no client asks for it again.
-    async fn retry(self, runtime: Runtime, shard: Weak<Shard>) {
+    async fn retry(self, shard: Rc<Shard>) {
         loop {
-            runtime.sleep(RETRY).await;
-            let Some(shard) = shard.upgrade().filter(|shard| !shard.shutdown.is_requested()) else { return };
+            shard.runtime.sleep(RETRY).await;
             if self.ensure(&shard).await.is_ok() {
                 shard.missing_internal_topics.borrow_mut().remove(self.name);
                 return;
