@@ -89,7 +89,7 @@ pub trait Feature {
     /// Releases what belongs to a connection that was closed.
     fn end_session(&self, _session: &Session) {}
 
-    /// Has the requests answered that wait for news, because the node stops.
+    /// Has the requests answered that wait for records or other events, because the node stops.
     fn end_waits(&self) {}
 
     /// Saves what the next startup needs. Called once, after the connections have closed. It must not take long.

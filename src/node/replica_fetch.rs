@@ -42,12 +42,13 @@ pub(crate) fn handle(replication: &Rc<Replication>, context: RequestContext, bod
         let served = serving.await;
         let shard = replication.shard();
         timeline.mark_now(Stage::Wait, || shard.runtime.now().nanos);
-        let (error, mut news) = served.map_or_else(|error| (error, Vec::new()), |news| (ErrorCode::None, news));
+        let (error, mut partitions) =
+            served.map_or_else(|error| (error, Vec::new()), |partitions| (ErrorCode::None, partitions));
         if replication.notice_missed_checks() {
-            news.push((ReplicaFetchPartition::stall_notice(), Vec::new()));
+            partitions.push((ReplicaFetchPartition::stall_notice(), Vec::new()));
         }
-        let sent = news.iter().flat_map(|(_, records)| records).map(Bytes::len).sum();
+        let sent = partitions.iter().flat_map(|(_, records)| records).map(Bytes::len).sum();
         Meters::add(&shard.meters.replicated_bytes, sent);
-        Ok(TimedResponse { frame: encode(&request, error, news), timeline })
+        Ok(TimedResponse { frame: encode(&request, error, partitions), timeline })
     })))
 }

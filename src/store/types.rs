@@ -357,6 +357,21 @@ pub type DoubtHook = Rc<dyn Fn(PartitionId) -> bool>;
 /// Returns true while the leadership of a partition is being handed over. Must not block, or call the store.
 pub type HandOverHook = Rc<dyn Fn(PartitionId) -> bool>;
 
+/// Batches that a follower has fetched from its leader.
+#[derive(Clone, Debug)]
+pub struct FetchedBatches {
+    /// The leader epoch in which they were sent.
+    pub leader_epoch: LeaderEpoch,
+    /// Whole batches.
+    pub records: Bytes,
+    /// If true, large batches are not copied, and keep the whole buffer of `records` in memory.
+    pub is_kept: bool,
+    /// What to do if they begin after the log end.
+    pub gap: LeadingGap,
+    /// The leader's high watermark. Batches below it are not new, and do not renew their producers.
+    pub high_watermark: Offset,
+}
+
 /// What a follower does with fetched batches that begin after the end of its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeadingGap {

@@ -114,6 +114,15 @@ struct Entry {
     recent: Recent,
 }
 
+/// The bytes of one request and its response.
+#[derive(Clone, Copy, Debug)]
+pub struct Transferred {
+    /// The size of the request.
+    pub received: u64,
+    /// The size of the response.
+    pub sent: u64,
+}
+
 /// The clients of one core. It allocates nothing before the first request.
 #[derive(Debug, Default)]
 pub struct ClientTable {
@@ -125,19 +134,13 @@ pub struct ClientTable {
 
 impl ClientTable {
     /// Counts a request and its response. `slot` is the result of the previous call for the same connection.
-    pub fn count(
-        &mut self,
-        now_nanos: u64,
-        slot: Slot,
-        client: Client<'_>,
-        (received_bytes, sent_bytes): (u64, u64),
-    ) -> Slot {
+    pub fn count(&mut self, now_nanos: u64, slot: Slot, client: Client<'_>, bytes: Transferred) -> Slot {
         let window = now_nanos / WINDOW_NANOS;
         let client = Client { id: &client.id[..client.id.floor_char_boundary(CLIENT_ID_BYTES_MAX)], ..client };
         let known = self.sets.get(usize::from(slot.set)).and_then(|set| set.get(usize::from(slot.way)));
         let slot = if known.is_some_and(|entry| client.is(&entry.key)) { slot } else { self.find(window, client) };
-        self.sets[usize::from(slot.set)][usize::from(slot.way)].recent.add(window, received_bytes, sent_bytes);
-        self.total.add(window, received_bytes, sent_bytes);
+        self.sets[usize::from(slot.set)][usize::from(slot.way)].recent.add(window, bytes.received, bytes.sent);
+        self.total.add(window, bytes.received, bytes.sent);
         slot
     }
 
@@ -184,7 +187,12 @@ mod tests {
 
     fn count(table: &mut ClientTable, now: u64, slot: Slot, (user, id): (&str, &str), bytes: (u64, u64)) -> Slot {
         let principal = &Arc::new(Principal::user(user));
-        table.count(now, slot, Client { principal, id, host: Ipv4Addr::LOCALHOST.into() }, bytes)
+        table.count(
+            now,
+            slot,
+            Client { principal, id, host: Ipv4Addr::LOCALHOST.into() },
+            Transferred { received: bytes.0, sent: bytes.1 },
+        )
     }
 
     fn listed(summary: &Summary) -> Vec<(&str, [f64; 3])> {

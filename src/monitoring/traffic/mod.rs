@@ -7,7 +7,7 @@
 mod client_table;
 mod summary;
 
-pub use client_table::{CLIENT_ID_BYTES_MAX, CLIENTS_MAX, Client, ClientTable, Slot};
+pub use client_table::{CLIENT_ID_BYTES_MAX, CLIENTS_MAX, Client, ClientTable, Slot, Transferred};
 pub use summary::{ClientKey, Rates, Summary};
 
 /// When clients are ranked, a request weighs as much as this many bytes. A client that floods a broker with small

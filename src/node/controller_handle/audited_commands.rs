@@ -30,7 +30,8 @@ impl Submitted {
     pub(super) fn of(
         recorder: &Recorder,
         actor: Option<&Actor>,
-        (command, change): (&Command, Option<&Change>),
+        command: &Command,
+        change: Option<&Change>,
         image: &ClusterImage,
     ) -> Option<Self> {
         let items = (actor.is_some() || change.is_some()).then(|| items(command, change, image))?;
@@ -54,7 +55,8 @@ impl Submitted {
 
     /// Records the outcome.
     pub(super) fn end(mut self, outcome: Result<&Outcome, &CommandError>) {
-        let (items, mut changes) = (std::mem::take(&mut self.items), Changes::default());
+        let items = std::mem::take(&mut self.items);
+        let mut changes = Changes::default();
         let mut add = |(action, name, details): &Item, code: ErrorCode| {
             // The cluster tries its own changes again, and reports them as stuck.
             if self.actor.is_some() || !code.is_error() {

@@ -99,7 +99,8 @@ impl Change {
         }
         let (lines, more) = self.lines(outcome);
         for Line { topic, partitions, resource, settings } in lines {
-            let (resource, settings) = (resource.as_deref(), settings.as_deref());
+            let resource = resource.as_deref();
+            let settings = settings.as_deref();
             tracing::info!(topic, partitions, resource, settings, client, client_id, principal, "{}", self.name());
         }
         if more > 0 {

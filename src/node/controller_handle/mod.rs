@@ -62,8 +62,11 @@ impl ControllerHandle {
         submit: impl Fn(Command) -> LocalBoxFuture<'static, Result<Outcome, CommandError>> + 'static,
         call_quorum: impl Fn(QuorumCall) -> LocalBoxFuture<'static, QuorumAnswer> + 'static,
     ) -> Self {
-        let (image, changed, requesters) = (RefCell::new(image), Notify::default(), RefCell::default());
-        let (submit, call_quorum) = (Rc::new(submit), Rc::new(call_quorum));
+        let image = RefCell::new(image);
+        let changed = Notify::default();
+        let requesters = RefCell::default();
+        let submit = Rc::new(submit);
+        let call_quorum = Rc::new(call_quorum);
         Self(Rc::new(Inner {
             image,
             changed,
@@ -186,9 +189,10 @@ impl ControllerHandle {
     /// is no leader in time, or when it is not certain whether the change was made. Errors of single topics are in the
     /// outcome.
     pub async fn submit(&self, command: Command) -> Result<Outcome, CommandError> {
-        let (change, requester) = (Change::of(&command), self.requester());
+        let change = Change::of(&command);
+        let requester = self.requester();
         let audited = self.0.audit.get().and_then(|audit| {
-            self.look(|image| Submitted::of(audit, requester.as_ref(), (&command, change.as_ref()), image))
+            self.look(|image| Submitted::of(audit, requester.as_ref(), &command, change.as_ref(), image))
         });
         let outcome = self.carry_out(command).await;
         audited.into_iter().for_each(|audited| audited.end(outcome.as_ref()));
@@ -220,7 +224,8 @@ impl ControllerHandle {
         timeout_ms: i32,
     ) -> Result<Outcome, CommandError> {
         let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
-        let (change, requester) = (Change::of(&command), self.requester());
+        let change = Change::of(&command);
+        let requester = self.requester();
         match select(pin!(self.submit(command)), pin!(runtime.sleep(timeout))).await {
             Either::Left((done, _)) => done,
             Either::Right(_) => {

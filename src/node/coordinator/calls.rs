@@ -207,7 +207,7 @@ impl<K: Kind> Coordinators<K> {
     /// Returns the error for a request whose records the log would refuse, which would have the state machine loaded again.
     pub(super) fn refusal(&self, partition: PartitionId, transaction: InTransaction) -> Option<ErrorCode> {
         let InTransaction { producer_id, producer_epoch, guard } = transaction;
-        let code = self.shard.store.log(partition).check_txn_batch((producer_id, producer_epoch), guard).err()?;
+        let code = self.shard.store.log(partition).check_txn_batch(producer_id, producer_epoch, guard).err()?;
         // Only a fenced producer must give up. Others try again, and hear from the transaction's coordinator what has happened.
         Some(if code == ErrorCode::InvalidProducerEpoch { code } else { ErrorCode::CoordinatorNotAvailable })
     }

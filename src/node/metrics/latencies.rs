@@ -104,7 +104,8 @@ impl Latencies {
         }
         let api = key as i16;
         let request = || {
-            let (client_id, peer) = (client_id.as_deref().unwrap_or_default().to_owned(), peer.to_string());
+            let client_id = client_id.as_deref().unwrap_or_default().to_owned();
+            let peer = peer.to_string();
             (SlowRequest { api, version, correlation_id, client_id, peer }, stall())
         };
         self.histograms.borrow_mut().record(api, timeline, request);

@@ -7,7 +7,7 @@ use coreline_formats::ids::TopicId;
 use coreline_formats::protocol::ApiKey;
 use coreline_formats::protocol::describe_connections::ConnectionRow;
 use coreline_io::Monotonic;
-use coreline_monitoring::traffic::{Client, ClientTable, Slot, Summary};
+use coreline_monitoring::traffic::{Client, ClientTable, Slot, Summary, Transferred};
 use coreline_security::Principal;
 use coreline_security::quota::QuotaKey;
 use std::cell::{Cell, OnceCell, RefCell};
@@ -129,7 +129,7 @@ impl Meters {
     }
 
     /// Counts a completed request, with the bytes received and sent. See [`ClientTable::count`].
-    pub(crate) fn count_request(&self, now: Monotonic, slot: Slot, client: Client<'_>, bytes: (u64, u64)) -> Slot {
+    pub(crate) fn count_request(&self, now: Monotonic, slot: Slot, client: Client<'_>, bytes: Transferred) -> Slot {
         self.clients.borrow_mut().count(now.nanos, slot, client, bytes)
     }
 

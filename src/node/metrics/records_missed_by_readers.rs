@@ -44,16 +44,17 @@ impl Skips {
     #[cold]
     pub fn note_fetch(&self, id: PartitionId, missed: Range<i64>) {
         if missed.start >= 0 && !missed.is_empty() {
-            self.note(((id, None), missed.end, missed.start), missed.end - missed.start);
+            self.note((id, None), missed.end, missed.start, missed.end - missed.start);
         }
     }
 
     /// Notes that a share group has given up records before the log start offset.
     pub fn note_dropped(&self, id: PartitionId, group: &str, log_start: i64, count: i64) {
-        self.note(((id, Some(number_of(group))), log_start, 0), count);
+        self.note((id, Some(number_of(group))), log_start, 0, count);
     }
 
-    fn note(&self, key: (Reader, i64, i64), count: i64) {
+    fn note(&self, reader: Reader, log_start: i64, first: i64, count: i64) {
+        let key = (reader, log_start, first);
         let Latest { counts, order } = &mut *self.0.borrow_mut();
         if counts.insert(key, count).is_none() {
             order.push_back(key);
@@ -66,12 +67,16 @@ impl Skips {
     /// Returns the number of offsets that a group has skipped and that are not counted yet, and their end.
     pub fn of(&self, id: PartitionId, position: &Position) -> (i64, i64) {
         let reader = (id, position.is_shared.then(|| number_of(&position.group)));
-        let (mut skipped, mut until, latest) = (0_i64, position.counted_until, self.0.borrow());
+        let mut skipped = 0_i64;
+        let mut until = position.counted_until;
+        let latest = self.0.borrow();
         for ((_, end, first), count) in latest.counts.range((reader, until, i64::MAX)..=(reader, i64::MAX, i64::MAX)) {
             if position.is_shared {
-                (skipped, until) = (skipped.saturating_add((end - until).min(*count)), *end);
+                skipped = skipped.saturating_add((end - until).min(*count));
+                until = *end;
             } else if (0..=*first).contains(&position.previous_offset) && *end <= position.offset {
-                (skipped, until) = (skipped.saturating_add(end - until.max(*first)), *end);
+                skipped = skipped.saturating_add(end - until.max(*first));
+                until = *end;
             }
         }
         (skipped, until)

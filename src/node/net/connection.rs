@@ -45,7 +45,7 @@ use coreline_formats::protocol::frame::SIZE_LEN;
 use coreline_formats::protocol::{ApiKey, Request};
 use coreline_io::{JoinHandle, Monotonic, Runtime, Stream};
 use coreline_monitoring::latency::{Stage, Timeline};
-use coreline_monitoring::traffic::{Client, Slot};
+use coreline_monitoring::traffic::{Client, Slot, Transferred};
 use coreline_security::quota::QuotaKey;
 use coreline_security::server_login::{Expected, Turn};
 use coreline_security::time_quota::on_core;
@@ -600,11 +600,10 @@ impl<S: Stream> Connection<S> {
         let Session { identity, peer, .. } = &*self.session.borrow();
         let id = info.client_id.as_deref().unwrap_or_default();
         let client = Client { principal: &identity.principal, id, host: peer.ip() };
-        let bytes_in = info.bytes as u64;
-        let bytes_out = sent_bytes as u64;
-        self.new_bytes_in.set(self.new_bytes_in.get() + bytes_in);
-        self.new_bytes_out.set(self.new_bytes_out.get() + bytes_out);
-        self.traffic_slot.set(meters.count_request(now, self.traffic_slot.get(), client, (bytes_in, bytes_out)));
+        let bytes = Transferred { received: info.bytes as u64, sent: sent_bytes as u64 };
+        self.new_bytes_in.set(self.new_bytes_in.get() + bytes.received);
+        self.new_bytes_out.set(self.new_bytes_out.get() + bytes.sent);
+        self.traffic_slot.set(meters.count_request(now, self.traffic_slot.get(), client, bytes));
     }
 
     /// Answers a client that authenticates, and remembers who it is. The request's memory is returned already: a client

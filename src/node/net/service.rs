@@ -113,7 +113,7 @@ pub trait Service: 'static {
         None
     }
 
-    /// Has requests answered that wait for news. The node stops, and has told its connections to close.
+    /// Has requests answered that wait for records or other events. The node stops, and has told its connections to close.
     fn end_waits(&self) {}
 
     /// Handles one request. `memory` accounts for the body; a handler that drops the body long before it responds, or

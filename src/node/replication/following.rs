@@ -31,7 +31,7 @@ use coreline_formats::protocol::replica_fetch::{
 use coreline_io::Monotonic;
 use coreline_io::sync::Notify;
 use coreline_jobs::{Job, Kind};
-use coreline_store::{AppendError, LeadingGap};
+use coreline_store::{AppendError, FetchedBatches, LeadingGap};
 use futures_util::future::{OptionFuture, join_all};
 use joining::Alignment;
 use states::{FollowState, Followed, FollowedPartitions};
@@ -459,14 +459,14 @@ impl Follower {
             let added = match fetched.records.is_empty() {
                 true => Ok(None),
                 false => {
-                    let is_kept = is_kept && batch_memory::bulk_bytes(&fetched.records) > 0;
-                    let of_leader = (gap, Offset(fetched.high_watermark));
-                    self.shard
-                        .store
-                        .log(id)
-                        .receive_fetched(epoch, fetched.records.clone(), is_kept, of_leader)
-                        .await
-                        .map(Some)
+                    let batches = FetchedBatches {
+                        leader_epoch: epoch,
+                        records: fetched.records.clone(),
+                        is_kept: is_kept && batch_memory::bulk_bytes(&fetched.records) > 0,
+                        gap,
+                        high_watermark: Offset(fetched.high_watermark),
+                    };
+                    self.shard.store.log(id).receive_fetched(batches).await.map(Some)
                 }
             };
             match added {

@@ -104,11 +104,11 @@ impl PartitionLog<'_> {
     /// `INVALID_PRODUCER_EPOCH`: the producer is fenced. `INVALID_TXN_STATE`: the transaction has ended.
     pub fn check_txn_batch(
         self,
-        producer: (ProducerId, ProducerEpoch),
+        producer_id: ProducerId,
+        producer_epoch: ProducerEpoch,
         guard: Option<VerificationGuard>,
     ) -> Result<(), ErrorCode> {
         let Some((store, _)) = self.store_for_appends() else { return Ok(()) };
-        let (producer_id, producer_epoch) = producer;
         store.appender.check_txn_batch(self.id, producer_id, producer_epoch, guard)
     }
 

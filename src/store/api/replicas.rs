@@ -4,7 +4,7 @@ use super::disk_failure_alarm::Patience;
 use super::log::PartitionLog;
 use crate::LogStore;
 use crate::replicas::Diverged;
-use crate::types::{AppendError, LeadingGap, ReadError};
+use crate::types::{AppendError, FetchedBatches, ReadError};
 use bytes::Bytes;
 use coreline_cluster::replication::truncation_refusal::PlannedTruncation;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
@@ -180,7 +180,7 @@ impl<'a> PartitionLog<'a> {
         self.with(|store, id| store.replicas.refuse_waiting(id, message));
     }
 
-    /// Appends whole batches that the leader of `leader_epoch` has sent, as they are. The first one may begin before
+    /// Appends whole batches that the leader has sent, as they are. The first one may begin before
     /// the log end, and there may be gaps where compaction has removed records. Once the batches are in the log,
     /// returns the future of their commit, with the new end and the leader epoch of the last record. The next batches may be
     /// received before that is complete.
@@ -188,27 +188,15 @@ impl<'a> PartitionLog<'a> {
     /// After the load of a log, and after each truncation, [`PartitionLog::committed_end`] must tell where to fetch from.
     /// Until then, all batches are refused: they may have been asked for before, and would leave a gap.
     ///
-    /// With `is_kept`, large batches are not copied, and keep the whole buffer of `records` in memory. Batches below the leader's
-    /// `high_watermark` are not new, and do not renew their producers.
-    ///
     /// # Errors
     /// `FENCED_LEADER_EPOCH`, `OFFSET_OUT_OF_RANGE`, `CORRUPT_MESSAGE`, `KAFKA_STORAGE_ERROR`,
     /// `UNKNOWN_TOPIC_OR_PARTITION`; `OFFSET_NOT_AVAILABLE` for a gap that is refused.
     pub async fn receive_fetched(
         self,
-        leader_epoch: LeaderEpoch,
-        records: Bytes,
-        is_kept: bool,
-        (gap, high_watermark): (LeadingGap, Offset),
+        fetched: FetchedBatches,
     ) -> Result<impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + use<>, AppendError> {
         let (store, alarm) = self.store().ok_or_else(|| self.refusal())?;
-        let receiving = pin!(Rc::clone(&store.replicas).receive_fetched(
-            self.id,
-            leader_epoch,
-            records,
-            is_kept,
-            (gap, high_watermark)
-        ));
+        let receiving = pin!(Rc::clone(&store.replicas).receive_fetched(self.id, fetched));
         let commit = match alarm {
             None => receiving.await?,
             Some(alarm) => alarm.watch(Patience::UntilOffline, receiving).await??,

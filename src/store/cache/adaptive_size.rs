@@ -31,7 +31,8 @@ impl BatchCache {
         if cache.bytes() <= CACHE_SMALL || cache.adapting.replace(true) {
             return;
         }
-        let (this, spare_memory) = (self.clone(), spare_memory.clone());
+        let this = self.clone();
+        let spare_memory = spare_memory.clone();
         drop(self.common.rt.spawn(TaskGroup::Background, "cache limit", async move {
             this.adapt_cache(spare_memory).await;
             this.batches.allow(usize::MAX);
@@ -57,7 +58,8 @@ impl BatchCache {
                 self.give_back_memory().await;
                 highest = cache.bytes();
             }
-            let (is_short, is_small) = (spare < 0, cache.bytes() <= CACHE_SMALL);
+            let is_short = spare < 0;
+            let is_small = cache.bytes() <= CACHE_SMALL;
             if is_small && !is_short {
                 return;
             }

@@ -57,7 +57,8 @@ impl Journal {
     /// Takes over the ring that recovery found. `costs` is what reading it took.
     pub(crate) fn new(common: &Rc<Common>, ring: Ring, costs: RecoveryCosts) -> Rc<Self> {
         let options = &common.options;
-        let (wanted, least) = (options.journal_file_bytes, options.frame_bytes_max());
+        let wanted = options.journal_file_bytes;
+        let least = options.frame_bytes_max();
         let journal = Rc::new(Self {
             common: Rc::clone(common),
             dir: journal_dir(options),

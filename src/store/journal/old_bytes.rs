@@ -78,7 +78,8 @@ impl Journal {
 
     /// Returns `None` once no old byte is left.
     pub(crate) fn erasure_step(&self) -> Option<ErasureStep> {
-        let (OldBytes { through, are_unneeded, .. }, from) = (&self.old, self.old.from.borrow());
+        let OldBytes { through, are_unneeded, .. } = &self.old;
+        let from = self.old.from.borrow();
         if from.is_empty() {
             return None;
         }

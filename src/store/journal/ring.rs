@@ -448,7 +448,8 @@ impl Journal {
 
     async fn write_at_end(&self, current: &Current, frame: &Bytes, sync: bool) -> Result<(), WriteSyncError> {
         let position = current.position.get();
-        let (end, frame) = (position + frame.len() as u64, std::slice::from_ref(frame));
+        let end = position + frame.len() as u64;
+        let frame = std::slice::from_ref(frame);
         assert!(end <= self.file_bytes, "a frame ends at {end}, in a file of {} bytes", self.file_bytes);
         assert!(end.is_multiple_of(BLOCK as u64), "a torn frame must not share a block with an earlier one");
         assert!(!current.closed.get(), "a lap that has ended gets no more frames");

@@ -31,7 +31,8 @@ impl Handed {
         segments: Option<SegmentList>,
         compaction_target: Option<i64>,
     ) -> Self {
-        let (high_watermark, leadership) = (log.high_watermark, (spec.role, spec.leader_epoch));
+        let high_watermark = log.high_watermark;
+        let leadership = (spec.role, spec.leader_epoch);
         let (producers, verifications) = log.producers.into_carried();
         Self {
             end: log.log_end,

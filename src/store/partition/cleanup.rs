@@ -43,7 +43,8 @@ impl Log {
         self.assert_segments_locked();
         let dead = self.segments.remove_first(self.segments.index_of(self.log_start), generation);
         dead.iter().for_each(|(base, _)| self.files.truncated(*base));
-        let (from, first) = (self.flushed_end, self.segments[0].base);
+        let from = self.flushed_end;
+        let first = self.segments[0].base;
         assert!(from <= first && first <= self.log_start, "nothing is flushed after a segment that is not sealed");
         self.snapshots.skip_pending(first);
         let unflushed = if from < first { self.tail.between(from, first) } else { None };

@@ -231,8 +231,8 @@ impl IndexBuilder {
     /// Adds an entry for the largest timestamp so far, if it is larger than that of the last entry.
     pub(crate) fn push_time(&mut self) {
         let Some(max) = self.max else { return };
-        let news = self.last_time_entry.is_none_or(|l| max.timestamp > l.timestamp && max.offset > l.offset);
-        if !news || max.timestamp < 0 {
+        let is_larger = self.last_time_entry.is_none_or(|l| max.timestamp > l.timestamp && max.offset > l.offset);
+        if !is_larger || max.timestamp < 0 {
             return;
         }
         let Some(bytes) = max.encode(self.base) else { return };

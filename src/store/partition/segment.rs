@@ -93,8 +93,10 @@ impl Segment {
     }
 
     fn at(base: i64, stage: Stage) -> Self {
-        let (first_timestamp, max_timestamp) = (None, None);
-        let (aborted, txn_file) = (Vec::new(), TxnFile::Missing);
+        let first_timestamp = None;
+        let max_timestamp = None;
+        let aborted = Vec::new();
+        let txn_file = TxnFile::Missing;
         Self { base, size: 0, first_timestamp, max_timestamp, aborted, txn_file, stage }
     }
 

@@ -120,7 +120,8 @@ impl Segments {
 
     /// Rolls the active segment before the next batch if `segment.ms` is over. It was begun `waited_ms` ago.
     pub(crate) fn close_after(&mut self, waited_ms: i64, config: &LogConfig) {
-        let (salt, base) = (u64::from(self.jitter_salt), self.active().base);
+        let salt = u64::from(self.jitter_salt);
+        let base = self.active().base;
         let jitter_ms = roll_jitter_ms(salt, base, config.segment_jitter_ms, config.roll_ms());
         self.close_active |= waited_ms > config.roll_ms() - jitter_ms;
     }

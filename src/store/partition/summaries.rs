@@ -28,7 +28,8 @@ impl Log {
     /// describe them. `producers` is the producer state at the end of the last flush, if that is known.
     pub(crate) fn state(&self, producers: Option<(i64, Vec<u8>)>) -> Option<PartitionState> {
         let at = self.segments.index_of((self.flushed_end - 1).max(0));
-        let (segment, sealed) = (&self.segments[at], &self.segments[..at]);
+        let segment = &self.segments[at];
+        let sealed = &self.segments[..at];
         let plain = self.synced_end == self.flushed_end
             && self.flushed_end > segment.base
             && self.files.is_settled()

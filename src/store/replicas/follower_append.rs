@@ -6,7 +6,7 @@ use crate::partition::{Log, Partition};
 use crate::producer_lifetime::earliest_arrival_ms;
 use crate::replicas::Replicas;
 use crate::shared::shared_disk::Space;
-use crate::types::{AppendError, Appended, LeadingGap, PartitionSpec, Role};
+use crate::types::{AppendError, Appended, FetchedBatches, LeadingGap, PartitionSpec, Role};
 use bytes::Bytes;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, Offset, PartitionId};
@@ -17,7 +17,7 @@ use coreline_io::sync::{OneshotReceiver, oneshot};
 use std::rc::Rc;
 
 /// The batches of one fetch in the log, on their way to be committed.
-struct Fetched {
+struct Committing {
     committed: OneshotReceiver<AppendResult>,
     end: Offset,
     /// The leader epoch of the last record.
@@ -37,22 +37,18 @@ impl Replicas {
     pub(crate) async fn receive_fetched(
         self: Rc<Self>,
         id: PartitionId,
-        leader_epoch: LeaderEpoch,
-        records: Bytes,
-        is_kept: bool,
-        (gap, high_watermark): (LeadingGap, Offset),
+        fetched: FetchedBatches,
     ) -> Result<impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + 'static, AppendError> {
         let partition = self.loader.loaded(id).await?;
-        let mut batches = whole_batches(&records)?;
+        let mut batches = whole_batches(&fetched.records)?;
         // The response would stay in memory with a large batch. The tail copies small ones in any case.
         let mut copied = 0;
-        for (_, bytes) in batches.iter_mut().filter(|(_, bytes)| !is_kept && bytes.len() >= OWNED_BYTES_MIN) {
+        for (_, bytes) in batches.iter_mut().filter(|(_, bytes)| !fetched.is_kept && bytes.len() >= OWNED_BYTES_MIN) {
             *bytes = Bytes::copy_from_slice(bytes);
             copied += bytes.len() as u64;
         }
         self.common.counters.count(|stats| stats.copied_bytes += copied);
-        let Fetched { committed, end, last_epoch, start } =
-            self.add_fetched(&partition, leader_epoch, &batches, (gap, high_watermark))?;
+        let Committing { committed, end, last_epoch, start } = self.add_fetched(&partition, &fetched, &batches)?;
         Ok(async move {
             committed.await.unwrap_or_else(|| Err(AppendError::stopped()))?;
             if let Some(start) = start {
@@ -68,10 +64,10 @@ impl Replicas {
     fn add_fetched(
         &self,
         partition: &Rc<Partition>,
-        leader_epoch: LeaderEpoch,
+        fetched: &FetchedBatches,
         batches: &[(RecordBatchHeader, Bytes)],
-        (gap, high_watermark): (LeadingGap, Offset),
-    ) -> Result<Fetched, AppendError> {
+    ) -> Result<Committing, AppendError> {
+        let FetchedBatches { leader_epoch, gap, high_watermark, .. } = *fetched;
         let spec = partition.spec.borrow().clone();
         if spec.role != Role::Follower || spec.leader_epoch != leader_epoch {
             let message = format!("records of leader epoch {leader_epoch}, {} here", spec.leader_epoch);
@@ -97,9 +93,9 @@ impl Replicas {
             let end = Offset(log.end());
             let appended = Appended { base_offset: end, log_append_time_ms: -1, log_start_offset: Offset(log.start()) };
             log.wait_for(end.0, appended, Monotonic::default(), false, AnswerSender::new(sender, None));
-            Ok((added, Fetched { committed, end, last_epoch: last_epoch(log), start }))
+            Ok((added, Committing { committed, end, last_epoch: last_epoch(log), start }))
         });
-        let (added, fetched) = added.unwrap_or_else(|| Err(AppendError::stopped()))?;
+        let (added, committing) = added.unwrap_or_else(|| Err(AppendError::stopped()))?;
         self.common.counters.count(|stats| {
             stats.batches += added.batches;
             stats.bytes += added.bytes as u64;
@@ -111,7 +107,7 @@ impl Replicas {
             self.commits.hurry_commit();
         }
         self.commits.queue_commit(partition);
-        Ok(fetched)
+        Ok(committing)
     }
 }
 
@@ -180,7 +176,8 @@ fn add_to_log(
 fn check_order(batches: &[(RecordBatchHeader, Bytes)], mut newest: Option<LeaderEpoch>) -> Result<(), AppendError> {
     let mut end = Offset(0);
     for (header, _) in batches {
-        let (base, epoch) = (header.base_offset, header.partition_leader_epoch);
+        let base = header.base_offset;
+        let epoch = header.partition_leader_epoch;
         if base < end || newest.is_some_and(|newest| epoch < newest) {
             let message =
                 format!("batch at offset {base} of leader epoch {epoch}, expected {end} and {newest:?} or later");

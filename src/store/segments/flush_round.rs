@@ -94,7 +94,8 @@ impl SegmentWriter {
             let Some((is_new, epochs)) = due.flatten().filter(|(is_new, epochs)| *is_new || epochs.is_some()) else {
                 continue;
             };
-            let (guard, dir) = (self.files.side_files(partition), self.files.dir(partition));
+            let guard = self.files.side_files(partition);
+            let dir = self.files.dir(partition);
             if is_new {
                 guard.first_files().for_each(|(path, text)| guard.stage(&mut files, path, text.into_bytes()));
             }

@@ -13,7 +13,8 @@ use std::rc::Rc;
 impl SegmentWriter {
     /// Rolls the active segment if the log ends at `end` and is synced up to there. Returns false if not.
     pub(crate) async fn roll_at(self: &Rc<Self>, partition: &Rc<Partition>, end: i64) -> IoResult<bool> {
-        let (this, partition) = (Rc::clone(self), Rc::clone(partition));
+        let this = Rc::clone(self);
+        let partition = Rc::clone(partition);
         // A caller may give up. If this ended halfway, the segments would stay locked.
         let rolling = async move {
             this.write_out(&partition, Limit::Committed, true).await?;
@@ -126,7 +127,8 @@ impl SegmentWriter {
             let unsettled = segment.has_unsettled_indexes();
             let index = segment.is_on_disk().then(|| segment.index_mut())??;
             index.push_time();
-            let (offsets, times) = (&index.offsets, &index.times);
+            let offsets = &index.offsets;
+            let times = &index.times;
             let parts = [(FileKind::TimeIndex, times), (FileKind::OffsetIndex, offsets)];
             let parts = parts.map(|(kind, index)| (kind, index.written, index.rest(), index.len()));
             Some((size, parts, unsettled))

@@ -51,7 +51,14 @@ impl LogStore {
         records: bytes::Bytes,
     ) -> impl Future<Output = Result<(Offset, LeaderEpoch), AppendError>> + use<> {
         let replicas = Rc::clone(&self.replicas);
-        async move { replicas.receive_fetched(id, epoch, records, false, (LeadingGap::Accept, Offset(0))).await?.await }
+        let fetched = FetchedBatches {
+            leader_epoch: epoch,
+            records,
+            is_kept: false,
+            gap: LeadingGap::Accept,
+            high_watermark: Offset(0),
+        };
+        async move { replicas.receive_fetched(id, fetched).await?.await }
     }
 }
 

@@ -74,12 +74,13 @@ fn a_follower_receives_while_it_commits_but_leaves_no_gap() {
         let store = open_as(&node, &Fatals::default(), Role::Follower, 1).await;
         store.log(id(0)).committed_end().await.expect("it loads");
         let receive = |base: i64| {
-            store.log(id(0)).receive_fetched(
-                LeaderEpoch(1),
-                stored(base, &[7], 1).into(),
-                false,
-                (LeadingGap::Refuse, Offset(0)),
-            )
+            store.log(id(0)).receive_fetched(FetchedBatches {
+                leader_epoch: LeaderEpoch(1),
+                records: stored(base, &[7], 1).into(),
+                is_kept: false,
+                gap: LeadingGap::Refuse,
+                high_watermark: Offset(0),
+            })
         };
         node.disk_faults(|faults| faults.stuck(DiskOp::Sync, ""));
         let (first, second) = (receive(0).await.expect("added"), receive(1).await.expect("added"));
