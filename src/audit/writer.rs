@@ -14,7 +14,7 @@ use coreline_formats::Error;
 use coreline_formats::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use coreline_formats::log::batch::{BatchBuilder, Compression};
 use coreline_formats::protocol::topic_name::AUDIT_TOPIC;
-use coreline_io::Runtime;
+use coreline_io::{Runtime, within};
 use coreline_jobs::{Job, Jobs, Kind, Obstacle, Rounds};
 use coreline_pacing::backoff::Backoff;
 use futures_util::future::select;
@@ -133,7 +133,7 @@ impl<D: Destination> Writer<D> {
                 }
             }
         };
-        select(pin!(write_all), pin!(runtime.sleep(LAST_WRITE_WITHIN))).await;
+        within(&runtime, LAST_WRITE_WITHIN, write_all).await;
     }
 
     async fn end_windows(&self, now_ms: Option<i64>) {

@@ -50,9 +50,7 @@ pub trait Cluster {
     /// Checks that the object store belongs to this cluster.
     fn check_store(&self) -> LocalBoxFuture<'_, Result<(), Error>>;
     /// Returns true if an incarnation that has lost the object store wrote the backup with this metadata index.
-    fn supersedes(&self, _metadata_index: u64) -> bool {
-        false
-    }
+    fn supersedes(&self, metadata_index: u64) -> bool;
     /// Passes a call to all shards of a broker.
     fn call<'a>(&'a self, broker: BrokerId, call: &'a Call, timeout: Duration) -> LocalBoxFuture<'a, Report>;
 }

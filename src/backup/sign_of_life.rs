@@ -12,6 +12,7 @@
 use crate::driver::Driver;
 use crate::error::BackupError;
 use crate::format::Head;
+use coreline_io::within;
 use futures_util::future::{Either, select};
 use std::pin::pin;
 
@@ -20,7 +21,7 @@ impl Driver {
     pub(crate) async fn showing_life<T>(&self, attempt: u64, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         loop {
-            if let Either::Left((done, _)) = select(work.as_mut(), pin!(self.rt.sleep(self.schedule.interval))).await {
+            if let Some(done) = within(&self.rt, self.schedule.interval, work.as_mut()).await {
                 return done;
             }
             // A failed refresh does not harm the attempt, which reports a lasting failure of the store itself.

@@ -3,8 +3,7 @@
 use crate::messages::Quiet;
 use crate::shard_steps::Worker;
 use coreline_formats::Error;
-use futures_util::future::select;
-use std::pin::pin;
+use coreline_io::within;
 use std::time::Duration;
 
 /// The longest time that an EndTxn request waits for a backup.
@@ -15,7 +14,7 @@ impl Worker {
     /// Waits until an EndTxn request may continue.
     pub async fn admit_commit(&self) {
         if let Some(until) = self.held_until.get() {
-            select(pin!(self.released.notified()), pin!(self.rt.sleep(until.since(self.rt.now())))).await;
+            within(&self.rt, until.since(self.rt.now()), self.released.notified()).await;
         }
     }
 

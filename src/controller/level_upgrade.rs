@@ -5,8 +5,7 @@ use super::submit::Submitter;
 use coreline_cluster::controller::required_levels::{self, Blocker, RELEASE};
 use coreline_cluster::controller::{ClusterImage, Command, Outcome};
 use coreline_formats::Error;
-use futures_util::future::select;
-use std::pin::pin;
+use coreline_io::within;
 use std::time::Duration;
 
 /// The longest pause between two looks at the metadata, and the pause after a refusal.
@@ -49,7 +48,7 @@ async fn raise(node: &Node, submitter: &Submitter) {
             );
         }
         if !blockers.is_empty() {
-            select(pin!(node.replica().changed()), pin!(node.runtime.sleep(RETRY))).await;
+            within(&node.runtime, RETRY, node.replica().changed()).await;
         }
     }
 }

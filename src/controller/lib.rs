@@ -89,10 +89,10 @@ use commit::Committer;
 use contacts::Contacts;
 use coreline_cluster::controller::{ClusterImage, NamedAddress};
 use coreline_config::BrokerConfig;
-use coreline_io::Runtime;
+use coreline_io::{Runtime, within};
 use coreline_jobs::Jobs;
 use data_directory::DataDirectory;
-use futures_util::future::{Either, select};
+use futures_util::future::select;
 use lag::Lag;
 use log::Opened;
 use log_comparison::LogComparison;
@@ -208,7 +208,7 @@ impl Controller {
 
     /// Waits for a part of a stop, [`CLOSES_WITHIN`] at most. `undone` says what is not done then.
     async fn close_in_time(&self, part: impl Future<Output = ()>, undone: &str) {
-        if let Either::Right(_) = select(pin!(part), pin!(self.node.runtime.sleep(CLOSES_WITHIN))).await {
+        if within(&self.node.runtime, CLOSES_WITHIN, part).await.is_none() {
             tracing::warn!(
                 "{undone}, because the disk or other controllers are not responding; the next startup will perform \
                  crash recovery"

@@ -10,17 +10,16 @@ use super::published_images::Publisher;
 use super::registration::OwnBroker;
 use coreline_cluster::controller::node_messages::{NodeRequest, NodeResponse};
 use coreline_cluster::stalls::self_check::{CoreSample, Report, SelfCheck, Symptom};
-use coreline_io::Monotonic;
 use coreline_io::sync::Notify;
+use coreline_io::{Monotonic, within};
 use coreline_node::cores::messages::{Reply, Request};
 use coreline_node::exit_codes::ExitReason;
 use coreline_shards::ShardId;
 use coreline_shards::activity::Activity;
-use futures_util::future::{LocalBoxFuture, select};
+use futures_util::future::LocalBoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -167,7 +166,7 @@ impl StallWatch {
                 samples[usize::from(core.0)] = Some(sample);
             }
         };
-        select(pin!(collect), pin!(self.node.runtime.sleep(until.since(self.node.runtime.now())))).await;
+        within(&self.node.runtime, until.since(self.node.runtime.now()), collect).await;
         samples
     }
 

@@ -7,9 +7,8 @@ use crate::crash_loops::{CrashLoops, unstable};
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::commands::BalanceCommand;
 use coreline_formats::ids::BrokerId;
+use coreline_io::within;
 use coreline_node::Shard;
-use futures_util::future::select;
-use std::pin::pin;
 use std::time::Duration;
 
 /// The pause between two looks while a broker is unstable, because its recovery does not change the metadata.
@@ -46,7 +45,7 @@ pub(super) async fn run(shard: &Shard) {
             continue;
         }
         if looks_again {
-            select(pin!(shard.controller.changed()), pin!(shard.runtime.sleep(LOOK))).await;
+            within(&shard.runtime, LOOK, shard.controller.changed()).await;
         } else {
             shard.controller.changed().await;
         }

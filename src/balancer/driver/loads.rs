@@ -9,9 +9,8 @@ use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_formats::protocol::replica_loads::{ReplicaLoadsRequest, ReplicaLoadsResponse};
 use coreline_node::Shard;
 use coreline_shards::ShardId;
-use futures_util::future::{Either, join_all, select};
+use futures_util::future::join_all;
 use std::collections::BTreeMap;
-use std::pin::pin;
 use std::time::Duration;
 
 /// How long a broker may take for its loads, besides the measurement. Plans are made without a broker that takes longer.
@@ -63,10 +62,7 @@ pub(super) async fn collect(shard: &Shard, window: Duration) -> Loads {
         if broker != shard.node_id() {
             return Some((broker, call(shard, broker, &request, window).await?));
         }
-        match select(pin!(measure(shard, window)), pin!(shard.runtime.sleep(window + RESPONSE_WITHIN))).await {
-            Either::Left((load, _)) => Some((broker, load)),
-            Either::Right(_) => None,
-        }
+        Some((broker, coreline_io::within(&shard.runtime, window + RESPONSE_WITHIN, measure(shard, window)).await?))
     };
     join_all(shard.active_brokers().into_iter().map(of_broker)).await.into_iter().flatten().gather()
 }

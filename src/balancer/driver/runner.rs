@@ -15,10 +15,9 @@ use coreline_cluster::singleton_tasks;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::balance::Scope;
 use coreline_formats::protocol::replica_loads::{DiskMoveRow, ReplicaLoadsRequest};
+use coreline_io::within;
 use coreline_jobs::Rounds;
 use coreline_node::Shard;
-use futures_util::future::select;
-use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -124,7 +123,7 @@ impl Runner {
                     self.shard.controller.changed().await;
                 }
             };
-            select(pin!(changes), pin!(self.shard.runtime.sleep(pause))).await;
+            within(&self.shard.runtime, pause, changes).await;
         }
     }
 

@@ -10,8 +10,8 @@ use coreline_coordinators::coordinator::Client;
 use coreline_coordinators::transactions::{Producer, Request, Response};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{ProducerEpoch, ProducerId};
-use coreline_io::TaskGroup;
 use coreline_io::sync::Notify;
+use coreline_io::{TaskGroup, within};
 use coreline_node::Shard;
 use coreline_node::coordinator::transactions::Transactions;
 use coreline_node::net::RequestContext;
@@ -104,7 +104,7 @@ impl ProducerIds {
         if self.left() == 0 {
             let allocated = self.allocated.notified();
             self.allocate(shard);
-            select(allocated, pin!(shard.runtime.sleep(ALLOCATED_WITHIN))).await;
+            within(&shard.runtime, ALLOCATED_WITHIN, allocated).await;
         }
         // As in Kafka: the client tries again after this error.
         let id = self.take().ok_or(ErrorCode::CoordinatorLoadInProgress)?;

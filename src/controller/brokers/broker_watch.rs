@@ -15,9 +15,9 @@ use coreline_cluster::controller::broker_crash_detection::Refusals;
 use coreline_cluster::controller::raft_node::RaftNode;
 use coreline_config::Endpoint;
 use coreline_formats::ids::BrokerId;
-use coreline_io::{Socket, Stream, TaskGroup};
+use coreline_io::{Socket, Stream, TaskGroup, within};
 use coreline_security::settings::ClientSecurity;
-use futures_util::future::{Either, select};
+use futures_util::future::select;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -140,8 +140,7 @@ impl Brokers {
             return closed(&stream).await;
         }
         loop {
-            let time = self.node.runtime.sleep(KEPT);
-            if let Either::Left(_) = select(pin!(closed(&stream)), pin!(time)).await {
+            if within(&self.node.runtime, KEPT, closed(&stream)).await.is_some() {
                 return;
             }
             if let Some(Attempt::Open(next)) = self.node.within(OPEN_WITHIN, self.reach(address)).await {

@@ -4,8 +4,9 @@
 use super::{Contacts, FIND_WITHIN, Leader};
 use coreline_cluster::controller::node_messages::{NodeRequest, NodeResponse};
 use coreline_cluster::controller::raft_node::{Input, RaftNode};
+use coreline_io::within;
 use coreline_node::peers::PeerError;
-use futures_util::future::{Either, select};
+use futures_util::future::select;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -62,8 +63,7 @@ impl Contacts {
             (others().filter(|id| **id < node.id()).count() as u32, others().count() as u32)
         });
         for turn in 0..TURNS_MAX {
-            let elected = pin!(replica.until(|node| node.leader().is_some()));
-            if let Either::Left(_) = select(elected, pin!(self.node.runtime.sleep(TURN))).await {
+            if within(&self.node.runtime, TURN, replica.until(|node| node.leader().is_some())).await.is_some() {
                 return;
             }
             if turn % others.max(1) == earlier {

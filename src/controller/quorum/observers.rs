@@ -8,9 +8,8 @@ use coreline_cluster::controller::quorum_followers::Progress;
 use coreline_cluster::controller::quorum_recovery::advice_for_two_histories;
 use coreline_cluster::controller::raft_node::RaftNode;
 use coreline_formats::error_code::ErrorCode;
-use futures_util::future::select;
+use coreline_io::within;
 use raft::eraftpb::Message;
-use std::pin::pin;
 use std::time::Duration;
 
 impl Quorum {
@@ -68,7 +67,7 @@ impl Quorum {
             if left.is_zero() {
                 return Some(None);
             }
-            select(pin!(replica.changed()), pin!(self.node.runtime.sleep(left))).await;
+            within(&self.node.runtime, left, replica.changed()).await;
         }
     }
 }

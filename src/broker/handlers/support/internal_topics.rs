@@ -1,10 +1,9 @@
 //! Creates the internal topics of coordinators for requests that need them, without keeping a client waiting.
 
 use coreline_formats::error_code::ErrorCode;
+use coreline_io::within;
 use coreline_node::Shard;
 use coreline_node::coordinator::internal_topic::InternalTopic;
-use futures_util::future::{Either, select};
-use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -21,12 +20,9 @@ const STARTED_WITHIN: Duration = Duration::from_secs(3);
 /// `COORDINATOR_NOT_AVAILABLE`: the client tries again.
 pub(in crate::handlers) async fn ensure(shard: &Rc<Shard>, topic: &InternalTopic) -> Result<(), ErrorCode> {
     if shard.image().topic(topic.name).is_none() {
-        select(pin!(all_serve(shard)), pin!(shard.runtime.sleep(STARTED_WITHIN))).await;
+        within(&shard.runtime, STARTED_WITHIN, all_serve(shard)).await;
     }
-    match select(pin!(topic.ensure(shard)), pin!(shard.runtime.sleep(WITHIN))).await {
-        Either::Left((created, _)) => created,
-        Either::Right(_) => Err(ErrorCode::CoordinatorNotAvailable),
-    }
+    within(&shard.runtime, WITHIN, topic.ensure(shard)).await.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))
 }
 
 /// Waits until all registered brokers serve clients.
