@@ -437,6 +437,36 @@ fn a_manifest_that_was_saved_and_not_replaced_is_used() {
     }
 }
 
+fn corrupt_saved_manifest(single: &Single, name: &str) {
+    let key = single.tiers.bucket.key(partition(0), name);
+    single.bucket.borrow_mut().objects.insert(key, (Bytes::from_static(b"no manifest"), 0));
+    let read = single.world.block_on(single.tiers.bucket.read_manifest(partition(0), name));
+    assert!(matches!(read, Err(TierError::Corrupt(_))), "{name}");
+}
+
+#[test]
+fn a_corrupt_saved_manifest_does_not_stop_a_healthy_partition() {
+    for name in ["manifest-1", "start"] {
+        let restored = restore(&Single::new(1, 0..16, small_options()));
+        upload(&restored, 8);
+        corrupt_saved_manifest(&restored, name);
+        let leader = restored.restart();
+        (0..8).for_each(|time| leader.broker.append(time));
+        leader.clean_up_for(5);
+        let expected = Ok((0, leader.broker.between(0, 48)));
+        assert_eq!((leader.read_all(), leader.problems()), (expected, String::new()), "{name}");
+    }
+}
+
+#[test]
+fn a_corrupt_saved_manifest_does_not_hide_that_the_manifest_is_outdated() {
+    let production = Single::new(1, 0..16, small_options());
+    let (copy, restored) = (ManifestCopy::of(&production), restore(&production));
+    upload(&restored, 8);
+    corrupt_saved_manifest(&restored, "manifest-0");
+    copy.check_refused(&restored);
+}
+
 #[test]
 fn records_that_a_restore_brings_back_from_chunks_are_not_listed_as_set_aside() {
     // The chunks have the offsets 16 to 21. With an earlier epoch, an unclean election has replaced them since.
