@@ -208,7 +208,7 @@ impl Controller {
 
     /// Waits for a part of a stop, [`CLOSES_WITHIN`] at most. `undone` says what is not done then.
     async fn close_in_time(&self, part: impl Future<Output = ()>, undone: &str) {
-        if within(&self.node.runtime, CLOSES_WITHIN, part).await.is_none() {
+        if within(&self.node.runtime, CLOSES_WITHIN, pin!(part)).await.is_none() {
             tracing::warn!(
                 "{undone}, because the disk or other controllers are not responding; the next startup will perform \
                  crash recovery"

@@ -62,7 +62,8 @@ pub(super) async fn collect(shard: &Shard, window: Duration) -> Loads {
         if broker != shard.node_id() {
             return Some((broker, call(shard, broker, &request, window).await?));
         }
-        Some((broker, coreline_io::within(&shard.runtime, window + RESPONSE_WITHIN, measure(shard, window)).await?))
+        let measuring = Box::pin(measure(shard, window));
+        Some((broker, coreline_io::within(&shard.runtime, window + RESPONSE_WITHIN, measuring).await?))
     };
     join_all(shard.active_brokers().into_iter().map(of_broker)).await.into_iter().flatten().gather()
 }

@@ -22,7 +22,7 @@ pub(in crate::handlers) async fn ensure(shard: &Rc<Shard>, topic: &InternalTopic
     if shard.image().topic(topic.name).is_none() {
         within(&shard.runtime, STARTED_WITHIN, all_serve(shard)).await;
     }
-    within(&shard.runtime, WITHIN, topic.ensure(shard)).await.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))
+    within(&shard.runtime, WITHIN, Box::pin(topic.ensure(shard))).await.ok_or(ErrorCode::CoordinatorNotAvailable)?
 }
 
 /// Waits until all registered brokers serve clients.
