@@ -16,7 +16,6 @@ use coreline_formats::log::batch::{BatchBuilder, Compression};
 use coreline_formats::protocol::topic_name::AUDIT_TOPIC;
 use coreline_io::{Runtime, within};
 use coreline_jobs::{Job, Jobs, Kind, Obstacle, Rounds};
-use coreline_pacing::backoff::Backoff;
 use futures_util::future::select;
 use std::pin::pin;
 use std::sync::Arc;
@@ -81,7 +80,7 @@ impl<D: Destination> Writer<D> {
         Self {
             pending: vec![formatter.lifecycle(true, runtime.wall_ms())],
             job: jobs.track(Kind::Audit, "").with_patience(PATIENCE),
-            rounds: Rounds::every(runtime, INTERVAL).with_backoff(Backoff::new(RETRY, RETRY)),
+            rounds: Rounds::every(runtime, INTERVAL).with_retry(RETRY),
             settings: AuditLogSettings::of_node(config),
             if_refused: if config.quorum.is_broker { NEXT_STEP } else { FOR_CONTROLLER },
             log,
@@ -133,7 +132,7 @@ impl<D: Destination> Writer<D> {
                 }
             }
         };
-        within(&runtime, LAST_WRITE_WITHIN, write_all).await;
+        within(&runtime, LAST_WRITE_WITHIN, pin!(write_all)).await;
     }
 
     async fn end_windows(&self, now_ms: Option<i64>) {

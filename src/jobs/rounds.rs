@@ -26,6 +26,7 @@ pub struct Rounds {
     backoff: Backoff,
     /// The pause after the last round.
     pause: Duration,
+    has_failed: bool,
     /// The warnings of the last round.
     warned: Vec<String>,
 }
@@ -34,7 +35,7 @@ impl Rounds {
     /// Creates rounds with a pause of `interval` between them, also after a failure.
     pub fn every(runtime: &Runtime, interval: Duration) -> Self {
         let backoff = Backoff::new(interval, interval);
-        Self { runtime: runtime.clone(), interval, backoff, pause: interval, warned: Vec::new() }
+        Self { runtime: runtime.clone(), interval, backoff, pause: interval, has_failed: false, warned: Vec::new() }
     }
 
     /// Sets the pauses after rounds that fail.
@@ -43,19 +44,32 @@ impl Rounds {
         Self { backoff, ..self }
     }
 
+    /// Sets one pause for all rounds that fail.
+    #[must_use]
+    pub fn with_retry(self, pause: Duration) -> Self {
+        self.with_backoff(Backoff::new(pause, pause))
+    }
+
     /// Waits until the next round is due.
     pub async fn pause(&self) {
         self.runtime.sleep(self.pause).await;
     }
 
-    /// Notes how a round has ended, for the next pause and [in its job](Job::report).
-    pub fn report(&mut self, job: &Job, obstacle: Option<Obstacle>) {
-        if obstacle.is_some() {
+    /// Notes how a round has ended, for the next pause. Returns true if a series of failures begins or ends with it: the caller
+    /// then logs that it will retry, or that it works again.
+    pub fn note(&mut self, has_failed: bool) -> bool {
+        if has_failed {
             self.pause = self.backoff.next_pause();
         } else {
             self.backoff.reset();
             self.pause = self.interval;
         }
+        std::mem::replace(&mut self.has_failed, has_failed) != has_failed
+    }
+
+    /// Notes how a round has ended, for the next pause and [in its job](Job::report).
+    pub fn report(&mut self, job: &Job, obstacle: Option<Obstacle>) {
+        self.note(obstacle.is_some());
         job.report(obstacle);
     }
 
@@ -94,6 +108,14 @@ mod tests {
             (runtime.now().since(began).as_secs_f64().round() as u32, job.is_stuck(), rounds.is_failure_lasting())
         });
         assert_eq!(seen, [(1, true, false), (2, true, true), (3, true, true), (10, false, false), (1, true, false)]);
+    }
+
+    #[test]
+    fn only_the_first_failure_and_the_first_success_after_it_are_worth_a_log_line() {
+        let world = SimWorld::new(1, SimOptions::default());
+        let mut rounds = Rounds::every(&world.node("a").runtime(), 10 * SECOND).with_retry(SECOND);
+        let seen = [false, true, true, false, false].map(|fails| (rounds.note(fails), rounds.pause.as_secs()));
+        assert_eq!(seen, [(false, 10), (true, 1), (false, 1), (true, 10), (false, 10)]);
     }
 
     #[test]

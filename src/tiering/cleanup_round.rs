@@ -22,9 +22,8 @@ impl Bucket {
 }
 
 impl Tiers {
-    /// Makes one round of cleanup.
-    pub(crate) async fn clean_up(&self) {
-        self.forget_deleted_topics();
+    /// Makes one round of cleanup. Returns its first failure.
+    pub(crate) async fn clean_up(&self) -> Option<TierError> {
         let (mut result, mut unknown) = (Ok(()), BTreeSet::new());
         for led in self.all_led() {
             result = result.and(self.sweep_if_due(&led).await);
@@ -32,9 +31,6 @@ impl Tiers {
         }
         if self.logs.cleans_up() {
             result = result.and(self.remove_untiered(&mut unknown).await);
-        }
-        if let (false, Err(error)) = (self.cleanup_fails.replace(result.is_err()), &result) {
-            tracing::warn!("failed to look for or delete objects that are no longer needed; will retry: {error}");
         }
         report(&self.cleanup_job, result.as_ref().err());
         // At first sight, this broker may only be late to learn of a new topic.
@@ -49,5 +45,6 @@ impl Tiers {
                 ),
             );
         }
+        result.err()
     }
 }

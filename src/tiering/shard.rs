@@ -19,7 +19,7 @@ use coreline_formats::log::log_config::LogConfig;
 use coreline_io::objects::{ObjectError, ObjectStore, Version};
 use coreline_io::sync::{Notify, Semaphore};
 use coreline_io::{Monotonic, Runtime, TaskGroup};
-use coreline_jobs::{Job, Jobs, Kind};
+use coreline_jobs::{Job, Jobs, Kind, Rounds};
 use coreline_pacing::backoff::Backoff;
 use coreline_pacing::rate_limiter::RateLimiter;
 use futures_util::{StreamExt, stream};
@@ -210,7 +210,6 @@ pub struct Tiers {
     /// Partitions of which the last cleanup has found records that the cluster knows nothing about.
     pub(crate) unknown: RefCell<BTreeSet<PartitionId>>,
     pub(crate) holds: RefCell<Holds>,
-    pub(crate) cleanup_fails: Cell<bool>,
     pub(crate) cleanup_job: Job,
     pub(crate) proof: Proof,
     /// Held during [`Self::check_as_follower`], so that only one partition asks the store.
@@ -259,7 +258,6 @@ impl Tiers {
             cleaned: RefCell::default(),
             unknown: RefCell::default(),
             holds: RefCell::new(if options.keeps_backups { Holds::ALL } else { Holds::default() }),
-            cleanup_fails: Cell::new(false),
             cleanup_job: jobs.track(Kind::Tiering, "cleanup").with_patience(options.timeout),
             proof: Proof::default(),
             follower_check: Semaphore::new(1),
@@ -279,17 +277,24 @@ impl Tiers {
     /// Uploads, applies retention and cleans up, until the future is dropped.
     pub async fn run(self: Rc<Self>) {
         let uploading = async {
+            let rounds = Rounds::every(&self.rt, self.options.interval);
             loop {
-                if !self.pass().await {
-                    self.rt.sleep(self.options.interval).await;
-                }
+                while self.pass().await {}
+                rounds.pause().await;
             }
         };
         // Deleting a large topic takes long, and must not delay uploads.
         let cleaning = async {
+            let mut rounds = Rounds::every(&self.rt, self.options.interval);
             loop {
-                self.rt.sleep(self.options.interval).await;
-                if self.is_rehearsal { self.forget_deleted_topics() } else { self.clean_up().await }
+                rounds.pause().await;
+                self.forget_deleted_topics();
+                let failure = if self.is_rehearsal { None } else { self.clean_up().await };
+                if let (true, Some(error)) = (rounds.note(failure.is_some()), failure) {
+                    tracing::warn!(
+                        "failed to look for or delete objects that are no longer needed; will retry: {error}"
+                    );
+                }
             }
         };
         futures_util::future::join3(uploading, cleaning, self.watch_store()).await;
@@ -297,25 +302,23 @@ impl Tiers {
 
     /// Repeats the check of the store, so that uploads stop soon after a takeover, and an idle broker reports it, too.
     async fn watch_store(&self) {
-        let (job, mut logged) = (self.jobs.track(Kind::Tiering, "object store"), None);
+        let (job, interval) = (self.jobs.track(Kind::Tiering, "object store"), self.options.interval);
+        let mut rounds = Rounds::every(&self.rt, interval).with_retry(interval.min(CHECK_AGAIN_AFTER));
         loop {
-            let mut pause = self.options.interval;
             if self.options.watches_store {
                 job.working();
                 let failure = self.check().await.err();
                 report(&job, failure.as_ref());
-                match (&logged, &failure) {
-                    (None, Some(error)) => tracing::warn!("the object store cannot be used; will retry: {error}"),
-                    (Some(_), None) => tracing::info!("the object store can be used again"),
-                    _ => {}
+                match (rounds.note(failure.is_some()), failure) {
+                    (true, Some(error)) => tracing::warn!("the object store cannot be used; will retry: {error}"),
+                    (true, None) => tracing::info!("the object store can be used again"),
+                    (false, _) => {}
                 }
-                pause = if failure.is_some() { pause.min(CHECK_AGAIN_AFTER) } else { pause };
-                logged = failure;
             } else if !self.led.borrow().is_empty() {
                 // The jobs of the partitions report a refusal.
                 let _ = self.check().await;
             }
-            self.rt.sleep(pause).await;
+            rounds.pause().await;
         }
     }
 
@@ -475,7 +478,7 @@ impl Tiers {
         admit(&self.backup_pace, &self.rt, bytes).await;
     }
 
-    pub(crate) fn forget_deleted_topics(&self) {
+    fn forget_deleted_topics(&self) {
         self.metered.topics.borrow_mut().retain(|topic, _| self.logs.exists(*topic));
     }
 

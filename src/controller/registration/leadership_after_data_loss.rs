@@ -10,6 +10,7 @@ use coreline_formats::ids::{BrokerId, PartitionId};
 use coreline_formats::log::journal::salvage::{LEFT_FILE, LogEnd, LogEnds, decode_log_ends};
 use coreline_formats::log::log_config::Durability;
 use coreline_io::IoErrorKind;
+use coreline_jobs::Rounds;
 use coreline_store::{may_lack_unsynced, note_start_of_machine};
 use std::path::Path;
 use std::time::Duration;
@@ -76,11 +77,12 @@ impl OwnBroker {
     /// whose log reaches furthest has no more to wait for, because they leave the partition to it.
     pub(super) async fn leave_salvaged(&self, log_dir: &Path) -> Result<(), Replaced> {
         let mark = log_dir.join("journal").join(LEFT_FILE);
-        let mut warned = false;
+        let mut rounds = Rounds::every(&self.node.runtime, RETRY);
         while let Some(log_ends) = self.read_salvage_marker(&mark).await {
             let (left, kept) = self.lose_records(Risk::SalvagedJournal, &log_ends).await?;
             if kept == 0 {
-                if left == 0 && warned {
+                let has_waited = rounds.note(false);
+                if left == 0 && has_waited {
                     tracing::warn!(
                         "failed to recover the records missing from the salvaged journal: no other broker has them, so \
                          they are lost"
@@ -93,7 +95,7 @@ impl OwnBroker {
                 }
                 break;
             }
-            if !std::mem::replace(&mut warned, true) {
+            if rounds.note(true) {
                 tracing::warn!(
                     partitions = kept,
                     "the journal was salvaged; waiting for other brokers that may have the missing records. If they \
@@ -101,7 +103,7 @@ impl OwnBroker {
                     mark.display()
                 );
             }
-            self.node.runtime.sleep(RETRY).await;
+            rounds.pause().await;
         }
         Ok(())
     }
