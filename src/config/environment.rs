@@ -11,6 +11,7 @@ use super::explain::{Origin, Setting};
 use super::keys;
 use super::properties::parse_properties;
 use super::unknown_key_checks::is_setting;
+use coreline_formats::text::decode;
 use coreline_formats::{Error, failure};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -86,8 +87,8 @@ fn of_secret(key: &str, file: &str, source: &dyn VariableSource) -> Result<Optio
     }
     let Some(key) = target(&PASSWORDS) else { return Ok(None) };
     let bytes = source.file(Path::new(&path))?.ok_or_else(|| failure!("there is no file {path}"))?;
-    let password = String::from_utf8(bytes).map_err(|_| failure!("{path}: expected UTF-8 text"))?;
-    Ok(Some((key, password.trim_end_matches('\n').to_owned())))
+    let password = decode(&bytes).map_err(|error| failure!("{path}: {error}"))?;
+    Ok(Some((key, password.trim_end_matches(['\r', '\n']).to_owned())))
 }
 
 /// Makes listeners and the addresses that clients are told fit together, where variables give only one of the two.
@@ -135,7 +136,16 @@ mod tests {
         }
 
         fn file(&self, path: &Path) -> Result<Option<Vec<u8>>, Error> {
-            Ok((path == Path::new("/etc/kafka/secrets/word")).then(|| b"pass word\n".to_vec()))
+            let files: [(&str, &[u8]); 6] = [
+                ("word", b"pass word\n"),
+                ("windows", b"\xef\xbb\xbf\xc3\xa4 \r\n"),
+                ("utf-16", b"\xff\xfe\xe4\0 \0\r\0\n\0"),
+                ("no-line-end", b"\xc3\xa4 "),
+                ("latin-1", b"\xe4 \n"),
+                ("no-mark", b"a\0\n\0"),
+            ];
+            let found = files.into_iter().find(|(name, _)| path == Path::new("/etc/kafka/secrets").join(name));
+            Ok(found.map(|(_, bytes)| bytes.to_vec()))
         }
     }
 
@@ -209,6 +219,19 @@ mod tests {
             escape.message().starts_with("KAFKA_BROKER_RACK: ") && escape.message().contains("four hexadecimal digits"),
             "{escape}"
         );
+    }
+
+    #[test]
+    fn a_password_file_gives_its_password_or_the_cause() {
+        let read = |file: &str| added("", &[("KAFKA_SSL_KEY_CREDENTIALS", file)]);
+        for file in ["windows", "utf-16", "no-line-end"] {
+            assert_eq!(read(file).expect(file).0, ["ssl.key.password=ä "], "{file}");
+        }
+        for (file, cause) in [("latin-1", "is not valid UTF-8"), ("no-mark", "has a NUL character")] {
+            let error = read(file).expect_err(file);
+            let expected = format!("KAFKA_SSL_KEY_CREDENTIALS: /etc/kafka/secrets/{file}: line 1: the text {cause}");
+            assert!(error.message().starts_with(&expected), "{error}");
+        }
     }
 
     #[test]
