@@ -2,17 +2,15 @@
 
 use crate::permanent_errors::Rejection;
 use coreline_config::keys::REMOTE_STORAGE_PROXY_URL;
-use coreline_formats::Error;
+use coreline_formats::{Error, failure};
 use coreline_http_client::{Client, Limits, Proxy, Via, is_plain};
-use coreline_security::tls_config::SYSTEM_AUTHORITIES;
+use coreline_security::tls_config::{SYSTEM_AUTHORITIES, read_authorities};
 use http_body_util::BodyExt;
 use hyper::{StatusCode, Uri};
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,9 +43,8 @@ impl Connector {
         let mut roots = RootCertStore::empty();
         if let Some(file) = ca_file.or(SYSTEM_AUTHORITIES.into_iter().find(|file| std::path::Path::new(file).exists()))
         {
-            let certificates =
-                CertificateDer::pem_file_iter(file).map_err(|error| format!("cannot read {file}: {error}"))?;
-            roots.add_parsable_certificates(certificates.flatten());
+            let bytes = std::fs::read(file).map_err(|error| failure!("cannot read {file}: I/O error: {error}"))?;
+            roots = read_authorities(&bytes).map_err(|why| failure!("cannot read {file}: {why}"))?;
         }
         if roots.is_empty() && !endpoint.as_ref().is_some_and(is_plain) {
             return Err("found no CA certificates: install the system's, or set coreline.remote.storage.ca.file".into());
@@ -109,6 +106,22 @@ impl HttpConnector for Connector {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// It opens no connection.
+    #[test]
+    fn the_file_of_cas_is_read_as_people_save_it() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("ca.pem");
+        let read = |bytes: &[u8]| {
+            std::fs::write(&path, bytes).expect("written");
+            Connector::new(path.to_str(), None, None).map(drop)
+        };
+        let text = format!("\u{feff}{}", include_str!("../security/key_store/testdata/ca.pem"));
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert_eq!([read(text.as_bytes()), read(&utf16)], [Ok(()), Ok(())]);
+        let error = read(&utf16[2..]).expect_err("no mark");
+        assert!(error.message().contains("ca.pem: expected PEM: the text has a NUL character"), "{error}");
+    }
 
     /// It opens no connection.
     #[test]

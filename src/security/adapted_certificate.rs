@@ -216,9 +216,7 @@ pub(super) mod tests {
     }
 
     fn samples() -> Vec<CertificateDer<'static>> {
-        certificates_of(
-            concat!(include_str!("key_store/testdata/node.pem"), include_str!("key_store/testdata/ca.pem")).as_bytes(),
-        )
+        certificates_of(concat!(include_str!("key_store/testdata/node.pem"), include_str!("key_store/testdata/ca.pem")))
     }
 
     #[test]

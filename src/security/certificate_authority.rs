@@ -52,7 +52,7 @@ impl Authority {
         let own = key.public_key_raw().to_vec();
         let issuer = Issuer::from_ca_cert_pem(certificate, key);
         let issuer = issuer.map_err(|error| failure!("the certificate cannot be read: {error}"))?;
-        let found = certificates_of(certificate.as_bytes());
+        let found = certificates_of(certificate);
         let is_own = found.first().is_some_and(|der| {
             let parsed = x509_parser::parse_x509_certificate(der);
             parsed.is_ok_and(|(_, certificate)| certificate.public_key().subject_public_key.data[..] == own[..])
@@ -91,13 +91,13 @@ impl Authority {
 
     /// Returns when the authority's own certificate expires, in seconds since 1970.
     pub fn not_after(&self) -> Option<i64> {
-        Some(parse(certificates_of(self.certificate.as_bytes()).first()?)?.validity().not_after.timestamp())
+        Some(parse(certificates_of(&self.certificate).first()?)?.validity().not_after.timestamp())
     }
 
     /// Returns the name and the hosts of a result of [`Self::issue`]; `None` for any other text, and for the certificate of
     /// another authority.
     pub fn owner_of(&self, pem: &str) -> Option<(String, Vec<String>)> {
-        let (own, found) = (certificates_of(self.certificate.as_bytes()), certificates_of(pem.as_bytes()));
+        let (own, found) = (certificates_of(&self.certificate), certificates_of(pem));
         let (own, found) = (parse(own.first()?)?, parse(found.first()?)?);
         let has_only_a_name = found.subject().iter_attributes().count() == 1;
         if !pem.contains("PRIVATE KEY") || found.is_ca() || !has_only_a_name || !has_issued(&own, &found) {

@@ -168,7 +168,7 @@ pub fn seeds_of_servers() -> Vec<Vec<u8>> {
 
 /// Returns the certificates of a PEM text, in DER.
 pub fn certificates_in(pem: &str) -> Vec<Vec<u8>> {
-    certificates_of(pem.as_bytes()).iter().map(|certificate| certificate.to_vec()).collect()
+    certificates_of(pem).iter().map(|certificate| certificate.to_vec()).collect()
 }
 
 /// Verifies `data` as the certificate of `localhost` in the year 2096. `issued` has a CA, and then all that it has issued.

@@ -21,6 +21,7 @@ use coreline_formats::{Error, failure};
 use pkcs8::der::asn1::{AnyRef, BitStringRef};
 use pkcs8::der::{Decode, Encode, Tag, TagNumber};
 use pkcs8::{ObjectIdentifier, PrivateKeyInfoRef};
+use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivateSec1KeyDer};
 use std::borrow::Cow;
 
@@ -96,7 +97,10 @@ pub(super) fn read_keys(store: &Store, file: Option<&[u8]>) -> Result<Vec<Identi
 pub(super) fn read_trusted(store: &Store, file: Option<&[u8]>) -> Result<Vec<CertificateDer<'static>>, Error> {
     let prefix = "ssl.truststore";
     let found = match Content::read(store, file, prefix)? {
-        Content::Pem(text) => pem::certificates(&text).map_err(|why| failure!("{}{why}", place(store, prefix)))?,
+        Content::Pem(text) => {
+            let found: Result<Vec<_>, Error> = pem::certificates(&text).collect();
+            found.map_err(|why| failure!("{}{why}", place(store, prefix)))?
+        }
         // Java trusts the certificate of a key, too.
         Content::Entries(Entries { keys, trusted }) => {
             keys.into_iter().filter_map(|entry| entry.chain.into_iter().next()).chain(trusted).collect()
@@ -107,8 +111,19 @@ pub(super) fn read_trusted(store: &Store, file: Option<&[u8]>) -> Result<Vec<Cer
 }
 
 /// Returns the certificates of a PEM text; none if one cannot be decoded.
-pub(super) fn certificates_of(text: &[u8]) -> Vec<CertificateDer<'static>> {
-    pem::certificates(&String::from_utf8_lossy(text)).unwrap_or_default()
+pub(super) fn certificates_of(text: &str) -> Vec<CertificateDer<'static>> {
+    pem::certificates(text).collect::<Result<_, _>>().unwrap_or_default()
+}
+
+/// Reads a PEM file with many CAs, such as those of the system. Some may be too odd for the library, and are left out.
+///
+/// # Errors
+/// The file is not text. The message does not name it.
+pub fn read_authorities(file: &[u8]) -> Result<RootCertStore, Error> {
+    let text = pem::text_of(file).map_err(|why| why.about("expected PEM"))?;
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(pem::certificates(&text).flatten());
+    Ok(roots)
 }
 
 /// Returns the setting of a store and its file, to begin a message with.
@@ -126,21 +141,25 @@ fn text(password: Option<&Secret>) -> Option<Cow<'_, str>> {
 
 impl Content {
     fn read(store: &Store, file: Option<&[u8]>, prefix: &str) -> Result<Self, Error> {
+        let place = place(store, prefix);
         let path = match &store.source {
             StoreSource::Settings { key, certificates } => {
                 let key = key.as_ref().map(Secret::expose).unwrap_or_default();
-                return Ok(Self::Pem(pem::text_of(&[key, b"\n", certificates.as_bytes()].concat())));
+                let both = pem::text_of(&[key, b"\n", certificates.as_bytes()].concat());
+                return both.map(Self::Pem).map_err(|why| failure!("{place}expected PEM: {why}"));
             }
             StoreSource::File(path) => path.display(),
         };
-        let place = place(store, prefix);
         let bytes = file.ok_or_else(|| failure!("{place}the file was not read"))?;
         let password = text(store.password.as_ref());
         let entries = match bytes {
             _ if jks::MAGIC.iter().any(|magic| bytes.starts_with(magic)) => jks::read(bytes, password.as_deref()),
             // The tag is also the digit 0, with which text may begin. The length that follows it is no ASCII.
             [SEQUENCE, 0x80..=0x84, ..] => pkcs12::read(bytes, password.as_deref()),
-            _ => return Ok(Self::Pem(pem::text_of(bytes))),
+            _ => {
+                let not_text = |why: Error| failure!("{place}expected PEM, PKCS#12 or JKS: {why}");
+                return pem::text_of(bytes).map(Self::Pem).map_err(not_text);
+            }
         };
         entries.map(Self::Entries).map_err(|why| match why {
             Unreadable::WrongPassword if password.is_none() => {

@@ -1,10 +1,11 @@
 //! Makes the configurations of rustls from settings and the bytes of key stores. Whoever calls this reads the files: a
 //! node again and again, to notice new certificates, and a command line tool once.
 
+pub use crate::key_store::read_authorities;
 pub use crate::tls_warnings::{has_expired, is_only_for_servers, key_store_warnings, unknown_cipher_suites};
 
 use super::certificate_checks::{ClientVerifier, ServerVerifier, Trust};
-use super::key_store::{certificates_of, place, read_trusted};
+use super::key_store::{place, read_trusted};
 use super::settings::{ClientAuth, TlsSettings, TlsVersion};
 use crate::own_certificates::own_certificates;
 use coreline_formats::cold::Order;
@@ -137,10 +138,10 @@ fn wrong_versions(_: rustls::Error) -> Error {
 
 /// Reads the trust store.
 pub(crate) fn trust(settings: &TlsSettings, files: &StoreFiles) -> Result<Trust, Error> {
-    let (mut roots, algorithms) = (RootCertStore::empty(), default_provider().signature_verification_algorithms);
+    let algorithms = default_provider().signature_verification_algorithms;
     let Some(store) = &settings.trust_store else {
-        // Some of a system's CAs may be too odd for the library. There are others.
-        roots.add_parsable_certificates(certificates_of(files.trust_store.as_deref().unwrap_or_default()));
+        let roots = read_authorities(files.trust_store.as_deref().unwrap_or_default());
+        let roots = roots.map_err(|why| why.about("the CA certificates of this system"))?;
         if roots.is_empty() {
             let expected = "expected a file, because this system has no CA certificates of its own";
             return Err(failure!("ssl.truststore.location: {expected}"));
@@ -148,6 +149,7 @@ pub(crate) fn trust(settings: &TlsSettings, files: &StoreFiles) -> Result<Trust,
         return Ok(Trust { roots, configured: Vec::new(), algorithms });
     };
     let configured = read_trusted(store, files.trust_store.as_deref())?;
+    let mut roots = RootCertStore::empty();
     for (index, certificate) in configured.iter().enumerate() {
         roots.add(certificate.clone()).map_err(|_| {
             let (place, number, count) = (place(store, "ssl.truststore"), index + 1, configured.len());

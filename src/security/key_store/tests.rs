@@ -82,7 +82,7 @@ fn a_right_password_is_not_blamed() {
         (&JKS[..JKS.len() - 1], "truncated or corrupt"),
         (&SHA512[..SHA512.len() - 1], "truncated or corrupt"),
         (TRUST_JKS, "expected a private key and its certificate"),
-        (&certificates_of(CA.as_bytes())[0], "found a certificate in DER"),
+        (&certificates_of(CA)[0], "found a certificate in DER"),
     ];
     for (file, expected) in table {
         let said = error(&store("hunter2", ""), file);
@@ -106,7 +106,7 @@ fn a_wrong_password_that_gives_valid_padding_is_still_wrong() {
 
 #[test]
 fn trust_stores_give_their_trusted_certificates() {
-    let (ca, node) = (certificates_of(CA.as_bytes()), certificates_of(NODE.as_bytes()));
+    let (ca, node) = (certificates_of(CA), certificates_of(NODE));
     let table: [(&[u8], &str, _); 5] = [
         (TRUST_JKS, "hunter2", &ca),
         (TRUST_JKS, "", &ca),
@@ -136,6 +136,54 @@ fn pem_is_read_as_editors_and_variables_leave_it() {
         ("trusted", text.replace("CERTIFICATE", "TRUSTED CERTIFICATE")),
     ] {
         assert_has_node(name, &store("", ""), changed.as_bytes());
+    }
+}
+
+fn utf16(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
+    std::iter::once(0xfeff).chain(text.encode_utf16()).flat_map(unit).collect()
+}
+
+#[test]
+fn pem_is_read_as_people_save_it() {
+    let text = format!("{NODE}{CA}");
+    let expected = read_authorities(text.as_bytes()).expect("ASCII").roots;
+    assert!(!expected.is_empty());
+    let table: [(&str, Vec<u8>); _] = [
+        ("two files with a mark", format!("\u{feff}{NODE}\u{feff}{CA}").into_bytes()),
+        ("two files in UTF-16", [utf16(NODE, u16::to_le_bytes), utf16(CA, u16::to_le_bytes)].concat()),
+        ("UTF-16, big endian", utf16(&format!("\u{4e2d}\n{text}"), u16::to_be_bytes)),
+        ("a comment in Latin-1", [&b"# M\xfcller \xe4"[..], text.as_bytes()].concat()),
+        ("no-break spaces", text.replace('\n', "\u{a0}\n").into_bytes()),
+        ("a string of C", format!("{text}\0").into_bytes()),
+    ];
+    for (name, file) in table {
+        assert_has_node(name, &store("", ""), &file);
+        assert_eq!(read_authorities(&file).expect(name).roots, expected, "{name}");
+    }
+}
+
+#[test]
+fn an_encoding_that_would_hide_a_certificate_is_named() {
+    let wide = utf16(CA, u16::to_le_bytes);
+    let utf32 = "\u{feff}".chars().chain(CA.chars()).map(u32::from).flat_map(u32::to_le_bytes).collect();
+    let table: [(Vec<u8>, &str); _] = [
+        (wide[2..].to_vec(), "as UTF-16 without a byte order mark does"),
+        (utf32, "the text is UTF-32"),
+        ([NODE.as_bytes(), wide.as_slice()].concat(), "has a NUL character"),
+        ([wide.as_slice(), NODE.as_bytes()].concat(), "begins as UTF-16 and continues as UTF-8"),
+    ];
+    for (file, cause) in table {
+        let said = read_trusted(&store("", ""), Some(&file)).expect_err(cause).into_message();
+        assert!(said.starts_with("ssl.truststore.location: /store: ") && said.contains(cause), "{said}");
+        assert!(read_authorities(&file).is_err_and(|error| error.message().contains(cause)), "{cause}");
+    }
+}
+
+#[test]
+fn an_unusable_authority_does_not_hide_the_others() {
+    for body in ["!", "AQID"] {
+        let file = format!("-----BEGIN CERTIFICATE-----\n{body}\n-----END CERTIFICATE-----\n{CA}");
+        assert_eq!(read_authorities(file.as_bytes()).expect(body).len(), 1, "{body}");
     }
 }
 
