@@ -3,6 +3,7 @@
 use super::schema::RestError;
 use super::tree_size;
 use bytes::Bytes;
+use coreline_formats::text::without_utf8_mark;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -56,12 +57,14 @@ impl RestRequest {
     /// # Errors
     /// It is no JSON, has not the expected fields, or would take too much memory.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, RestError> {
+        // `curl --data @FILE` sends the mark that an editor has written.
+        let body = without_utf8_mark(&self.body);
         // A list would fill the fields of a type in their order. The check of rights reads the body as another type,
         // with fewer fields, and would look at the wrong values.
-        if self.body.trim_ascii_start().starts_with(b"[") {
+        if body.trim_ascii_start().starts_with(b"[") {
             return Err(RestError::new(400, "invalid request body: expected an object, got an array"));
         }
-        if tree_size::exceeds(&self.body, TREE_BYTES_MAX) {
+        if tree_size::exceeds(body, TREE_BYTES_MAX) {
             let most = TREE_BYTES_MAX >> 20;
             let why = format!(
                 "the request body has too many JSON values: parsed, they would exceed {most} MiB. Send fewer metadata, \
@@ -69,8 +72,7 @@ impl RestRequest {
             );
             return Err(RestError::new(413, why));
         }
-        serde_json::from_slice(&self.body)
-            .map_err(|error| RestError::new(400, format!("invalid request body: {error}")))
+        serde_json::from_slice(body).map_err(|error| RestError::new(400, format!("invalid request body: {error}")))
     }
 
     /// Returns a parameter that is a number; `None` if it is missing, empty or negative.
@@ -140,6 +142,8 @@ mod tests {
         };
         assert!(read(r#" {"name": "a", "subject": "b", "version": 1}"#).is_ok());
         assert!(read(r#" ["a", "b", 1]"#).is_err_and(|error| error.status == 400));
+        assert!(read("\u{feff}{\"name\": \"a\", \"subject\": \"b\", \"version\": 1}").is_ok(), "a byte order mark");
+        assert!(read("\u{feff}[\"a\", \"b\", 1]").is_err_and(|error| error.message.ends_with("got an array")));
     }
 
     #[test]
