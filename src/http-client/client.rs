@@ -1,4 +1,7 @@
 //! Sends requests, and keeps idle connections for the next ones.
+//!
+//! The pooled client of `hyper-util` would need an adapter that is longer than this pool: its connector knows only the address,
+//! whereas a request here chooses its proxy, and has one time limit for the connection and another for the response.
 
 use crate::proxy::{Via, basic};
 use crate::small_copies::SmallCopies;

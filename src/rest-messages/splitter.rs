@@ -1,5 +1,6 @@
 //! Finds the complete records in a stream of concatenated JSON objects. It scans each byte once, however the stream is cut
-//! into chunks, and leaves validation to the parser.
+//! into chunks, and leaves validation to the parser. That cannot resume within a record, and neither can the `StreamDeserializer`
+//! of `serde_json`, so they would read a large record again after each chunk.
 
 use crate::json::{is_whitespace, plain_len};
 use crate::record::RECORDS_MAX;
