@@ -9,6 +9,7 @@ use coreline_cluster::controller::security::SecurityChange;
 use coreline_cluster::controller::{ClusterImage, MetadataRecord};
 use coreline_config::BrokerConfig;
 use coreline_formats::cold::Gather;
+use coreline_formats::ids::BrokerId;
 use coreline_security::acl_binding::{CLUSTER_NAME, Operation, PatternKind, Permission, ResourceKind, WILDCARD};
 use coreline_security::acl_matching::{Acls, Verdict, address};
 use coreline_security::authorizer::AuthorizerRules;
@@ -17,11 +18,31 @@ use coreline_security::{Acl, Principal};
 use std::collections::BTreeSet;
 
 /// Why copied ACLs have no effect on a broker.
-pub(crate) const NOT_ENFORCED: &str = "has no authorizer, so the source's ACLs have no effect there, and any client can read the \
+const NOT_ENFORCED: &str = "has no authorizer, so the source's ACLs have no effect there, and any client can read the \
     mirrored topics. Set authorizer.class.name and super.users on all nodes";
 
 /// The user of the ACLs that only close a resource. It does not exist.
 pub(crate) const PLACEHOLDER: &str = "coreline-mirror-placeholder";
+
+/// Says that copied ACLs have no effect on a broker.
+pub(crate) fn not_enforced(broker: BrokerId) -> String {
+    format!("broker {broker} {NOT_ENFORCED}")
+}
+
+/// Why a topic has stopped, as far as `resume` depends on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StopCause {
+    /// The reason is that of [`not_enforced`].
+    NoAuthorizer,
+    Other,
+}
+
+impl StopCause {
+    /// The metadata has only the text of the reason, also from earlier releases, so that text must not change.
+    pub(crate) fn from_stored(reason: &str) -> Self {
+        if reason.ends_with(NOT_ENFORCED) { Self::NoAuthorizer } else { Self::Other }
+    }
+}
 
 /// The authorizer of this cluster, and its nodes.
 #[derive(Clone, Debug)]
@@ -181,5 +202,19 @@ pub(crate) fn spare_cluster(image: &ClusterImage, source: &mut SourceSecurity) {
     for acl in image.security.acls.iter().filter(|acl| acl.resource == ResourceKind::Cluster) {
         acls.insert(acl.clone());
         source.echoes.insert(Copied::Acl(acl.clone()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stop_for_lack_of_an_authorizer_is_recognized_in_the_metadata() {
+        let stored = "broker 2 has no authorizer, so the source's ACLs have no effect there, and any client can read the mirrored \
+                      topics. Set authorizer.class.name and super.users on all nodes";
+        assert_eq!(not_enforced(BrokerId(2)), stored);
+        assert_eq!(StopCause::from_stored(stored), StopCause::NoAuthorizer);
+        assert_eq!(StopCause::from_stored("partition 0: the source has other records"), StopCause::Other);
     }
 }

@@ -6,7 +6,7 @@
 
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::{LinkState, MirroredTopic, TopicState};
-use coreline_formats::protocol::mirror::{PartitionRow, partition_state};
+use coreline_formats::protocol::mirror::{PartitionRow, PartitionStatus};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use uuid::Uuid;
@@ -148,7 +148,7 @@ impl Offsets {
 /// Returns true if a partition that ended at `end_before` has been found to continue the log of its source since. Its state alone
 /// does not tell, because a throttled mirror may not have fetched for a long time.
 pub(crate) fn is_compared_since(row: &PartitionRow, end_before: i64) -> bool {
-    row.state == partition_state::FETCHING && (row.lag_ms == 0 || row.end > end_before)
+    row.state == PartitionStatus::Fetching && (row.lag_ms == 0 || row.end > end_before)
 }
 
 #[cfg(test)]
@@ -160,13 +160,13 @@ mod tests {
     #[test]
     fn only_a_recent_fetch_shows_that_a_partition_is_still_that_of_its_source() {
         let table = [
-            ("fetching", 0, 9, true),
-            ("fetching", 5000, 10, true),
-            ("fetching", 5000, 9, false),
-            ("connecting", 5000, 10, false),
+            (PartitionStatus::Fetching, 0, 9, true),
+            (PartitionStatus::Fetching, 5000, 10, true),
+            (PartitionStatus::Fetching, 5000, 9, false),
+            (PartitionStatus::Connecting, 5000, 10, false),
         ];
         for (state, lag_ms, end, expected) in table {
-            let row = PartitionRow { state: state.to_owned(), lag_ms, end, ..PartitionRow::default() };
+            let row = PartitionRow { state, lag_ms, end, ..PartitionRow::default() };
             assert_eq!(is_compared_since(&row, 9), expected, "{row:?}");
         }
     }

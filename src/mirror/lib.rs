@@ -48,7 +48,7 @@ mod plug;
 mod promotion_conditions;
 pub mod report;
 mod reversal;
-pub mod shared_schemas;
+mod shared_schemas;
 pub mod source_activity;
 pub mod source_response_parsing;
 mod source_security_settings;

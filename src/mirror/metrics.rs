@@ -15,7 +15,7 @@ pub(crate) struct MirrorTotals {
     /// By topic: the sum of the lags in offsets, and the largest lag in milliseconds.
     pub lags: BTreeMap<Arc<str>, (u64, u64)>,
     /// The number of partitions in each state.
-    pub states: BTreeMap<&'static str, u64>,
+    pub states: BTreeMap<String, u64>,
     /// The bytes that were copied.
     pub bytes: u64,
 }
@@ -34,7 +34,7 @@ impl Metrics for MirrorReport {
         for (name, part) in shards.iter().flat_map(|shard| &shard.0) {
             let totals = all.entry(name).or_default();
             part.lags.iter().for_each(|(topic, lag)| totals.add_lag(topic, *lag));
-            part.states.iter().for_each(|(state, count)| *totals.states.entry(state).or_default() += count);
+            part.states.iter().for_each(|(state, count)| *totals.states.entry(state.clone()).or_default() += count);
             totals.bytes += part.bytes;
         }
         for (name, totals) in all {
@@ -44,7 +44,7 @@ impl Metrics for MirrorReport {
                 page.real(Family::MirrorLagSeconds, &labels, *ms as f64 / 1000.0);
             }
             for (state, count) in totals.states {
-                page.whole(Family::MirrorPartitions, &[("mirror", name), ("state", state)], count);
+                page.whole(Family::MirrorPartitions, &[("mirror", name), ("state", state.as_str())], count);
             }
             page.whole(Family::MirrorBytes, &[("mirror", name)], totals.bytes);
         }

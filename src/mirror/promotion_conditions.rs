@@ -1,6 +1,6 @@
 //! What a promotion waits for, and what a forced one gives up.
 
-use coreline_formats::protocol::mirror::{PartitionRow, TopicRow, partition_state};
+use coreline_formats::protocol::mirror::{PartitionRow, PartitionStatus, TopicRow};
 
 /// Returns why a planned promotion of a topic must wait. `source_ends` are the high watermarks at the source.
 pub(crate) fn obstacle(topic: &TopicRow, source_ends: &[i64]) -> Option<String> {
@@ -13,7 +13,7 @@ pub(crate) fn obstacle(topic: &TopicRow, source_ends: &[i64]) -> Option<String> 
         ));
     }
     topic.partitions.iter().zip(source_ends).find_map(|(PartitionRow { index, state, end, last_stable, .. }, source_end)| {
-        if state != partition_state::FETCHING {
+        if *state != PartitionStatus::Fetching {
             Some(format!("{name}-{index} is {state}"))
         } else if end != source_end {
             Some(format!(

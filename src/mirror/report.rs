@@ -5,7 +5,9 @@ use super::states::Row;
 use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::{Link, LinkDetails, LinkState, TopicState};
 use coreline_formats::cold::{Gather, Order};
-use coreline_formats::protocol::mirror::{Appended, MirrorRow, PartitionRow, Progress, TopicRow, partition_state};
+use coreline_formats::protocol::mirror::{
+    Appended, MirrorRow, MirrorStatus, PartitionRow, PartitionStatus, Progress, TopicRow, TopicStatus,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -21,38 +23,38 @@ pub fn describe(image: &ClusterImage, name: &str, link: &Link, progress: Progres
         let local = image.topic_by_id(id)?;
         let written_at_source = written.get(&id.0).copied().unwrap_or(0);
         let (state, note) = match &mirrored.state {
-            TopicState::Mirroring if !mirrored.has_caught_up => ("copying", None),
-            TopicState::Mirroring => ("mirroring", None),
-            TopicState::Rewinding => ("rewinding", None),
-            TopicState::Promoted if mirrored.is_reversed => ("reversed", None),
-            TopicState::Stopped(why) => ("stopped", Some(why.clone())),
+            TopicState::Mirroring if !mirrored.has_caught_up => (TopicStatus::Copying, None),
+            TopicState::Mirroring => (TopicStatus::Mirroring, None),
+            TopicState::Rewinding => (TopicStatus::Rewinding, None),
+            TopicState::Promoted if mirrored.is_reversed => (TopicStatus::Reversed, None),
+            TopicState::Stopped(why) => (TopicStatus::Stopped, Some(why.clone())),
             TopicState::Promoting => {
-                ("promoting", Some("if this lasts, run `coreline mirror promote` again".to_owned()))
+                (TopicStatus::Promoting, Some("if this lasts, run `coreline mirror promote` again".to_owned()))
             }
             TopicState::Promoted => {
                 let note =
                     || format!("the source has {written_at_source} offsets that were not mirrored: stop its producers");
-                ("promoted", (written_at_source > 0).then(note))
+                (TopicStatus::Promoted, (written_at_source > 0).then(note))
             }
         };
         let is_promoted = mirrored.state == TopicState::Promoted;
         let count = if is_promoted { mirrored.ends.len() } else { local.partitions.len() };
         let partitions = (0i32..).take(count).map(|index| {
             if is_promoted {
-                let (state, end) = (partition_state::PROMOTED.to_owned(), mirrored.ends[index as usize]);
+                let (state, end) = (PartitionStatus::Promoted, mirrored.ends[index as usize]);
                 return PartitionRow { index, state, end, last_stable: end, source_end: -1, lag_ms: 0 };
             }
-            let state = partition_state::OFFLINE.to_owned();
             reported.remove(&(id.0, index)).unwrap_or(PartitionRow {
                 index,
-                state,
+                state: PartitionStatus::Offline,
                 end: -1,
                 last_stable: -1,
                 source_end: -1,
                 lag_ms: 0,
             })
         });
-        let (name, state, note) = (local.name.to_string(), state.to_owned(), note.or_else(|| mirrored.warning.clone()));
+        let name = local.name.to_string();
+        let note = note.or_else(|| mirrored.warning.clone());
         let set_aside = reversal::set_aside(&name, mirrored);
         Some(TopicRow { name, state, note, written_at_source, set_aside, partitions: partitions.collect() })
     });
@@ -62,16 +64,16 @@ pub fn describe(image: &ClusterImage, name: &str, link: &Link, progress: Progres
     problems.dedup();
     problems.truncate(PROBLEMS_MAX);
     let state = match link.state {
-        LinkState::Active => "active",
-        LinkState::Paused => "paused",
-        LinkState::Promoted => "promoted",
+        LinkState::Active => MirrorStatus::Active,
+        LinkState::Paused => MirrorStatus::Paused,
+        LinkState::Promoted => MirrorStatus::Promoted,
     };
     MirrorRow {
         name: name.to_owned(),
         source: link.access.bootstrap.clone(),
         source_cluster_id: link.source_cluster_id.clone(),
         pattern: link.topics.clone(),
-        state: state.to_owned(),
+        state,
         throttle: i64::try_from(link.throttle).unwrap_or(i64::MAX),
         topics,
         problems,

@@ -9,25 +9,23 @@ use coreline_cluster::controller::mirrors::{Link, LinkState};
 use coreline_formats::cold::Gather;
 use coreline_formats::log::local_schema_logs::LocalLog;
 use coreline_formats::log::schema_ids::{TOPIC, is_registry_topic};
+use coreline_formats::protocol::mirror::ProblemKind;
 use std::collections::BTreeSet;
-
-/// How the problems of a mirror begin that concern the meaning of ids.
-pub const IDS_DIFFER: &str = "schema ids do not mean the same here as at the source";
 
 /// Describes that both clusters have a `_schemas` of their own.
 pub(crate) fn two_registries(name: &str) -> String {
-    format!(
-        "{IDS_DIFFER}: this cluster has another {TOPIC}, or one that a deleted mirror has copied; only if no records need \
+    ProblemKind::IdsDiffer.describe(&format!(
+        "this cluster has another {TOPIC}, or one that a deleted mirror has copied; only if no records need \
          its schemas, delete it here, and otherwise do without those of the source: `coreline mirror alter {name} --no-schemas`"
-    )
+    ))
 }
 
 /// Describes that the source's copy of this cluster's local log is longer than the log, as after a restore.
 pub(crate) fn lost_changes(log: &str, here: i64, there: i64) -> String {
-    format!(
-        "{IDS_DIFFER}: {log} ends at offset {here} here, and its copy at the source at {there}; run `coreline topic delete {log}`, so \
+    ProblemKind::IdsDiffer.describe(&format!(
+        "{log} ends at offset {here} here, and its copy at the source at {there}; run `coreline topic delete {log}`, so \
          that the mirror copies it, and repeat the changes of schemas that were made here since this cluster was restored or rebuilt"
-    )
+    ))
 }
 
 /// Tells that an exclusion does not apply to the registry.
@@ -44,9 +42,9 @@ pub(crate) fn unusable_logs(image: &ClusterImage, selection: &Selection, source:
     logs.extend(local_logs(image));
     let (one, other) =
         logs.iter().find_map(|log| Some((log, logs.iter().find(|other| *other > log && other.range == log.range)?)))?;
-    Some(format!(
-        "{IDS_DIFFER}: {one} and {other} have the same range of ids; delete one of them in all clusters, and register its schemas again"
-    ))
+    Some(ProblemKind::IdsDiffer.describe(&format!(
+        "{one} and {other} have the same range of ids; delete one of them in all clusters, and register its schemas again"
+    )))
 }
 
 /// Returns true if the registry needs its local log after a promotion, because the source may go on changing schemas that are

@@ -21,13 +21,12 @@ use coreline_cluster::controller::mirrors::{Copied, Link, LinkState, MirroredTop
 use coreline_formats::Error;
 use coreline_formats::cold::Gather;
 use coreline_formats::log::schema_ids::is_registry_topic;
+use coreline_formats::protocol::mirror::ProblemKind;
 use coreline_security::Acl;
 use coreline_security::acl_binding::{PatternKind, Permission, ResourceKind};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How the problems of a mirror begin that name [undecided](State::Undecided) items.
-pub const UNDECIDED: &str = "Undecided";
 /// The most names in a [`Row`].
 const NAMES_MAX: usize = 1000;
 
@@ -142,7 +141,7 @@ pub(crate) fn undecided(kind: Kind, names: &[String]) -> String {
             "add these ACLs here if they are meant for this cluster too, or else remove them there",
         ),
     };
-    format!("{UNDECIDED}: {why}: {}; {remedy}", first_few(names, ", "))
+    ProblemKind::Undecided.describe(&format!("{why}: {}; {remedy}", first_few(names, ", ")))
 }
 
 /// What the metadata says about one source.

@@ -13,7 +13,7 @@ use coreline_formats::ids::TopicId;
 use coreline_formats::log::local_schema_logs::is_local_log;
 use coreline_formats::log::schema_ids;
 use coreline_formats::pattern::Pattern;
-use coreline_formats::protocol::mirror::{TopicRow, partition_state};
+use coreline_formats::protocol::mirror::{PartitionStatus, TopicRow, TopicStatus};
 use coreline_security::Acl;
 use coreline_security::acl_binding::{Operation, Permission, ResourceKind};
 use std::collections::BTreeMap;
@@ -198,7 +198,7 @@ impl Surveyor {
     /// first called. A source with overlapping transactions is always ahead.
     pub(crate) fn caught_up(&mut self, image: &ClusterImage, rows: &[TopicRow]) -> Vec<TopicId> {
         let (mut before, mut done) = (std::mem::take(&mut self.first_ends), Vec::new());
-        for row in rows.iter().filter(|row| row.state == "copying") {
+        for row in rows.iter().filter(|row| row.state == TopicStatus::Copying) {
             let Some(id) = image.topic(&row.name).map(|topic| topic.id) else { continue };
             let mut ends = before.remove(&id).unwrap_or_default();
             ends.resize(row.partitions.len(), -1);
@@ -206,7 +206,7 @@ impl Surveyor {
             for (partition, first) in row.partitions.iter().zip(&mut ends) {
                 *first = if *first < 0 { partition.source_end } else { *first };
                 let has_all = partition.lag_ms == 0 || (0..=partition.end).contains(first);
-                is_done &= partition.state == partition_state::FETCHING && has_all;
+                is_done &= partition.state == PartitionStatus::Fetching && has_all;
             }
             done.extend(is_done.then_some(id));
             self.first_ends.insert(id, ends);

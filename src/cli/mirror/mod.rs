@@ -1,32 +1,22 @@
-//! `coreline mirror`: copies topics from another cluster with the same offsets. The brokers do the work.
-//!
-//! | file | job |
-//! | --- | --- |
-//! | `copy_back` | copies the records and offsets of an application back to the source |
-//! | `output` | tables and JSON |
-//! | `preview` | what `--dry-run` prints |
-//! | `verify` | reads both clusters and compares them |
+//! `coreline mirror`: copies topics from another cluster with the same offsets. The brokers and [`coreline_client::mirrors`] do
+//! the work.
 
 mod copy_back;
 mod output;
-mod preview;
 mod verify;
 
 use super::CommonArgs;
 use crate::client_config::security_of_file;
 use crate::dry_run::DryRun;
 use crate::units::{duration, size};
-use coreline_client::in_words::not_found;
-use coreline_client::mirrors::{alter, describe, describe_as};
-use coreline_cluster::controller::mirrors::LinkChange;
+use coreline_client::Admin;
+use coreline_client::mirrors::{Alteration, NewLink, Operation, Promotion, Source, describe};
 use coreline_cluster::controller::mirrors::applications::Application;
-use coreline_connection::Client;
+use coreline_cluster::controller::mirrors::{Extras, LinkChange};
+use coreline_formats::Error;
 use coreline_formats::cold::Gather;
-use coreline_formats::error_code::ErrorCode;
-use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, MirrorRow, SecuritySettings, TopicRow, flag};
-use coreline_formats::{Error, failure};
-use coreline_mirror::options::Options;
-use coreline_mirror::report::Details;
+use coreline_formats::protocol::mirror::{SecuritySettings, TopicRow};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -205,39 +195,6 @@ enum Command {
 }
 
 impl Command {
-    fn options(&self) -> Options {
-        let (set, mut options) = (|names: &[String]| names.iter().cloned().gather(), Options::default());
-        match self {
-            Self::Plan(link) | Self::Create { link, .. } | Self::Reverse { link, .. } => {
-                options.change = link.filters.change(None)
-            }
-            Self::Alter {
-                topics,
-                filters,
-                no_schemas,
-                forget_topics,
-                forget_groups,
-                forget_users,
-                forget_client_ids,
-                forget_transactional_ids,
-                ..
-            } => {
-                options.change = LinkChange { schemas: no_schemas.map(|no| !no), ..filters.change(topics.clone()) };
-                let (topics, groups, users) = (set(forget_topics), set(forget_groups), set(forget_users));
-                let (client_ids, transactional_ids) = (set(forget_client_ids), set(forget_transactional_ids));
-                options.forget =
-                    Application { topics, groups, users, client_ids, transactional_ids, ..Application::default() };
-            }
-            Self::Promote { groups, users, client_ids, transactional_ids, .. } => {
-                let [groups, users, client_ids, transactional_ids] =
-                    [groups, users, client_ids, transactional_ids].map(|names| set(names));
-                options.named = Application { groups, users, client_ids, transactional_ids, ..Application::default() };
-            }
-            _ => {}
-        }
-        options
-    }
-
     const fn is_dry_run(&self) -> bool {
         match self {
             Self::Plan(_) | Self::List | Self::Describe { .. } | Self::Verify(_) => false,
@@ -332,31 +289,29 @@ fn parse_throttle(text: &str) -> Result<i64, Error> {
     i64::try_from(size::<u64>(text)?).map_err(|_| "the size is too large".into())
 }
 
-fn flags(bits: &[(bool, i32)]) -> i32 {
-    bits.iter().filter(|(is_set, _)| *is_set).map(|(_, bit)| bit).sum()
+fn source(bootstrap: &str, config: Option<&Path>) -> Result<Source, Error> {
+    let entries = security_of_file(config)?.into_iter().map(|(key, value)| (key, value.into())).collect();
+    Ok(Source { bootstrap: bootstrap.to_owned(), security: SecuritySettings { entries } })
 }
 
-fn security(file: Option<&Path>) -> Result<SecuritySettings, Error> {
-    Ok(SecuritySettings {
-        entries: security_of_file(file)?.into_iter().map(|(key, value)| (key, value.into())).collect(),
-    })
+fn set(names: &[String]) -> BTreeSet<String> {
+    names.iter().cloned().gather()
 }
 
 impl LinkArgs {
-    fn request(&self) -> Result<AlterMirrorRequest, Error> {
-        Ok(AlterMirrorRequest {
-            source: self.from.clone(),
-            security: security(self.source_config.as_deref())?,
+    fn read(&self) -> Result<NewLink, Error> {
+        Ok(NewLink {
+            source: source(&self.from, self.source_config.as_deref())?,
             pattern: self.topics.clone(),
-            replication_factor: self.replication_factor.unwrap_or(0),
+            filters: self.filters.change(None),
+            extras: Extras {
+                groups: !self.no_groups,
+                acls: !self.no_acls,
+                quotas: !self.no_quotas,
+                schemas: !self.no_schemas,
+            },
+            replication_factor: self.replication_factor,
             throttle: self.throttle,
-            flags: flags(&[
-                (self.no_groups, flag::NO_GROUPS),
-                (self.no_acls, flag::NO_ACLS),
-                (self.no_quotas, flag::NO_QUOTAS),
-                (self.no_schemas, flag::NO_SCHEMAS),
-            ]),
-            ..AlterMirrorRequest::default()
         })
     }
 }
@@ -385,78 +340,113 @@ pub(crate) fn run(args: &MirrorArgs) -> Result<String, Error> {
 }
 
 fn execute(MirrorArgs { command, common }: &MirrorArgs) -> Result<String, Error> {
-    let wait = match command {
-        Command::Promote { timeout, .. } | Command::Reverse { timeout, .. } => *timeout,
-        _ => Duration::ZERO,
-    };
-    let connect = || common.connect(TIMEOUT + wait);
-    let with_flags = |bits: &[(bool, i32)]| AlterMirrorRequest { flags: flags(bits), ..AlterMirrorRequest::default() };
-    let (action, name, request, done) = match command {
-        Command::List => return Ok(output::list(&describe(&mut connect()?, "")?, common.json)),
+    let (name, operation) = match command {
+        Command::List => return Ok(output::list(&describe(&mut common.connect(TIMEOUT)?, "")?, common.json)),
         Command::Describe { name, partitions } => {
-            let (mirror, details) = describe_one(&mut connect()?, name)?;
+            let (mirror, details) = Admin::new(&mut common.connect(TIMEOUT)?).describe_mirror(name)?;
             return Ok(output::describe(&mirror, &details, *partitions, common.json));
         }
         Command::Verify(args) => {
-            let (mirror, details) = describe_one(&mut connect()?, &args.name)?;
-            return verify::run(args, (&mirror, &details), common);
+            let (mirror, details) = Admin::new(&mut common.connect(TIMEOUT)?).describe_mirror(&args.name)?;
+            return verify::run(args, &mirror, &details, common);
         }
         Command::CopyBack(args) => return copy_back::run(args, common),
-        Command::Plan(link) => (Action::Plan, "", link.request()?, None),
-        Command::Create { name, link, .. } => (Action::Create, name.as_str(), link.request()?, Some("created")),
-        Command::Alter { name, from, source_config, throttle, .. } => {
-            let (source, security) = (from.clone().unwrap_or_default(), security(source_config.as_deref())?);
-            let request =
-                AlterMirrorRequest { source, security, throttle: throttle.unwrap_or(-1), ..Default::default() };
-            (Action::Alter, name.as_str(), request, Some("changed"))
+        Command::Plan(link) => ("", Operation::Plan(link.read()?)),
+        Command::Create { name, link, .. } => (name.as_str(), Operation::Create(link.read()?)),
+        Command::Alter {
+            name,
+            from,
+            source_config,
+            throttle,
+            topics,
+            filters,
+            no_schemas,
+            forget_topics,
+            forget_groups,
+            forget_users,
+            forget_client_ids,
+            forget_transactional_ids,
+            ..
+        } => {
+            let alteration = Alteration {
+                source: source(from.as_deref().unwrap_or_default(), source_config.as_deref())?,
+                throttle: *throttle,
+                change: LinkChange { schemas: no_schemas.map(|no| !no), ..filters.change(topics.clone()) },
+                forget: Application {
+                    topics: set(forget_topics),
+                    groups: set(forget_groups),
+                    users: set(forget_users),
+                    client_ids: set(forget_client_ids),
+                    transactional_ids: set(forget_transactional_ids),
+                    ..Application::default()
+                },
+            };
+            (name.as_str(), Operation::Alter(Box::new(alteration)))
         }
-        Command::Pause { name, .. } => (Action::Pause, name.as_str(), with_flags(&[]), Some("paused")),
-        Command::Resume { name, accept_gaps, .. } => {
-            (Action::Resume, name.as_str(), with_flags(&[(*accept_gaps, flag::ACCEPT_GAPS)]), Some("resumed"))
-        }
-        Command::Promote { name, topics, force, ignore_warnings, timeout, .. } => {
-            let request = with_flags(&[(*force, flag::FORCE), (*ignore_warnings, flag::IGNORE_WARNINGS)]);
-            let request =
-                AlterMirrorRequest { topics: topics.clone(), timeout_ms: timeout.as_millis() as i32, ..request };
-            (Action::Promote, name.as_str(), request, None)
+        Command::Pause { name, .. } => (name.as_str(), Operation::Pause),
+        Command::Resume { name, accept_gaps, .. } => (name.as_str(), Operation::Resume { accepts_gaps: *accept_gaps }),
+        Command::Promote {
+            name,
+            topics,
+            groups,
+            users,
+            client_ids,
+            transactional_ids,
+            force,
+            ignore_warnings,
+            timeout,
+            ..
+        } => {
+            let promotion = Promotion {
+                topics: topics.clone(),
+                named: Application {
+                    groups: set(groups),
+                    users: set(users),
+                    client_ids: set(client_ids),
+                    transactional_ids: set(transactional_ids),
+                    ..Application::default()
+                },
+                is_forced: *force,
+                ignores_warnings: *ignore_warnings,
+                timeout: *timeout,
+            };
+            (name.as_str(), Operation::Promote(Box::new(promotion)))
         }
         Command::Reverse { name, link, timeout, .. } => {
-            let request = AlterMirrorRequest { timeout_ms: timeout.as_millis() as i32, ..link.request()? };
-            (Action::Reverse, name.as_str(), request, None)
+            (name.as_str(), Operation::Reverse { link: link.read()?, timeout: *timeout })
         }
         Command::Delete { name, delete_topics, .. } => {
-            (Action::Delete, name.as_str(), with_flags(&[(*delete_topics, flag::DELETE_TOPICS)]), Some("deleted"))
+            (name.as_str(), Operation::Delete { deletes_topics: *delete_topics })
         }
     };
-    let (request, options, client) =
-        (AlterMirrorRequest { name: name.to_owned(), ..request }, command.options(), &mut connect()?);
-    if command.is_dry_run() && action == Action::Promote {
-        let (lines, preview) = preview::of_promotion(client, request, &options)?;
-        return Ok(output::preview(&lines, &preview, common.json));
+    alter(name, &operation, command.is_dry_run(), common)
+}
+
+fn alter(name: &str, operation: &Operation, is_dry_run: bool, common: &CommonArgs) -> Result<String, Error> {
+    let wait = match operation {
+        Operation::Promote(promotion) => promotion.timeout,
+        Operation::Reverse { timeout, .. } => *timeout,
+        _ => Duration::ZERO,
+    };
+    let mut client = common.connect(TIMEOUT + wait)?;
+    let mut admin = Admin::new(&mut client);
+    if is_dry_run {
+        return Ok(output::dry_run(&admin.dry_run_mirror(name, operation)?, common.json));
     }
-    if command.is_dry_run() {
-        return Ok(output::messages(&preview::of(client, action, request, &options)?, common.json));
-    }
-    let mut messages = alter(client, &options.request(action, request)).map_err(|why| explained(name, why))?;
+    let mut messages = admin.alter_mirror(name, operation)?;
+    let done = match operation {
+        Operation::Create(_) => Some("created"),
+        Operation::Alter(_) => Some("changed"),
+        Operation::Pause => Some("paused"),
+        Operation::Resume { .. } => Some("resumed"),
+        Operation::Delete { .. } => Some("deleted"),
+        Operation::Plan(_) | Operation::Promote(_) | Operation::Reverse { .. } => None,
+    };
     messages.extend(done.map(|done| format!("Mirror {name} {done}.")));
     Ok(output::messages(&messages, common.json))
 }
 
 /// Returns true if clients cannot write to a topic of a mirror.
 pub(crate) fn is_read_only(topic: &TopicRow) -> bool {
-    !["promoted", "reversed"].contains(&topic.state.as_str())
-}
-
-fn missing(name: &str) -> Error {
-    failure!("{}; 'coreline mirror list' shows all mirrors", not_found("mirror", name))
-}
-
-/// Explains why a request about a mirror has failed.
-fn explained(name: &str, why: Error) -> Error {
-    if why.has_code(ErrorCode::ResourceNotFound) { missing(name) } else { why }
-}
-
-fn describe_one(client: &mut Client, name: &str) -> Result<(MirrorRow, Details), Error> {
-    let found = describe_as::<Details>(client, name).map_err(|why| explained(name, why))?;
-    found.into_iter().find(|(mirror, _)| mirror.name == name).ok_or_else(|| missing(name))
+    topic.is_read_only()
 }

@@ -2,10 +2,10 @@
 
 use crate::table::table;
 use coreline_client::in_words::bytes;
+use coreline_client::mirrors::dry_run::Outcome;
 use coreline_client::mirrors::{lag, remark, seconds};
 use coreline_formats::protocol::mirror::{MirrorRow, PartitionRow, TopicRow};
 use coreline_mirror::report::Details;
-use coreline_mirror::source_activity::Preview;
 use coreline_mirror::states::Row;
 use serde_json::{Value, json};
 
@@ -19,10 +19,8 @@ pub(super) fn messages(messages: &[String], is_json: bool) -> String {
     crate::table::lines(messages)
 }
 
-pub(super) fn preview(lines: &[String], preview: &Preview, is_json: bool) -> String {
-    if !is_json {
-        return messages(lines, false);
-    }
+pub(super) fn dry_run(Outcome { lines, preview }: &Outcome, is_json: bool) -> String {
+    let Some(preview) = preview.as_ref().filter(|_| is_json) else { return messages(lines, is_json) };
     let mut value = json!(preview);
     value["messages"] = json!(lines);
     format!("{value:#}\n")
@@ -36,7 +34,7 @@ pub(super) fn list(mirrors: &[MirrorRow], is_json: bool) -> String {
         let (records, ms) = lag(&mirror.topics);
         let problems = mirror.problems.len() + mirror.topics.iter().filter(|topic| topic.note.is_some()).count();
         let numbers = [mirror.topics.len().to_string(), records.to_string(), seconds(ms), problems.to_string()];
-        [mirror.name.clone(), mirror.source.clone(), mirror.state.clone()].into_iter().chain(numbers).collect()
+        [mirror.name.clone(), mirror.source.clone(), mirror.state.to_string()].into_iter().chain(numbers).collect()
     };
     let headings = ["name", "source", "state", "topics", "lag", "lag seconds", "problems"];
     table(&headings, 3.., &mirrors.iter().map(row).collect::<Vec<_>>())
@@ -65,7 +63,7 @@ pub(super) fn describe(mirror: &MirrorRow, details: &Details, has_partitions: bo
     lines.extend(mirror.topics.iter().flat_map(|topic| &topic.set_aside).map(|line| format!("Set aside: {line}")));
     let topic_row = |topic: &TopicRow| {
         let (records, ms) = topic.lag();
-        vec![topic.name.clone(), topic.state.clone(), records.to_string(), seconds(ms), remark(topic)]
+        vec![topic.name.clone(), topic.state.to_string(), records.to_string(), seconds(ms), remark(topic)]
     };
     let topics = table(
         &["topic", "state", "lag", "lag seconds", "note"],
@@ -92,7 +90,14 @@ pub(super) fn describe(mirror: &MirrorRow, details: &Details, has_partitions: bo
         let rows = mirror.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|p| {
                 let name = format!("{}-{}", topic.name, p.index);
-                vec![name, p.state.clone(), known(p.end), known(p.source_end), p.lag().to_string(), seconds(p.lag_ms)]
+                vec![
+                    name,
+                    p.state.to_string(),
+                    known(p.end),
+                    known(p.source_end),
+                    p.lag().to_string(),
+                    seconds(p.lag_ms),
+                ]
             })
         });
         text.push('\n');
@@ -106,14 +111,14 @@ fn mirror_json(mirror: &MirrorRow, has_partitions: bool) -> Value {
     let known = |offset: i64| (offset >= 0).then_some(offset);
     let partition = |p: &PartitionRow| {
         json!({
-            "partition": p.index, "state": p.state, "end": known(p.end), "source_end": known(p.source_end),
+            "partition": p.index, "state": p.state.as_str(), "end": known(p.end), "source_end": known(p.source_end),
             "lag": p.lag(), "lag_ms": p.lag_ms,
         })
     };
     let topic = |topic: &TopicRow| {
         let (records, ms) = topic.lag();
         let mut value = json!({
-            "name": topic.name, "state": topic.state, "lag": records, "lag_ms": ms, "note": topic.note,
+            "name": topic.name, "state": topic.state.as_str(), "lag": records, "lag_ms": ms, "note": topic.note,
             "written_at_source": topic.written_at_source, "set_aside": topic.set_aside,
         });
         if has_partitions {
@@ -123,8 +128,9 @@ fn mirror_json(mirror: &MirrorRow, has_partitions: bool) -> Value {
     };
     let (records, ms) = lag(&mirror.topics);
     json!({
-        "name": mirror.name, "state": mirror.state, "source": mirror.source, "source_cluster_id": mirror.source_cluster_id,
-        "pattern": mirror.pattern, "throttle": mirror.throttle, "lag": records, "lag_ms": ms, "problems": mirror.problems,
+        "name": mirror.name, "state": mirror.state.as_str(), "source": mirror.source,
+        "source_cluster_id": mirror.source_cluster_id, "pattern": mirror.pattern, "throttle": mirror.throttle,
+        "lag": records, "lag_ms": ms, "problems": mirror.problems,
         "topics": Value::from_iter(mirror.topics.iter().map(topic)),
     })
 }

@@ -1,6 +1,10 @@
 //! DescribeMirror and AlterMirror, APIs of Coreline's own: what `coreline mirror` sends. Each message consists of its
 //! fields in the order in which they are declared here.
 
+mod words;
+
+pub use words::{MirrorStatus, PartitionStatus, ProblemKind, TopicStatus};
+
 use super::own_api_codec::{self, Field, encoded_as_fields, own_api};
 use bytes::Bytes;
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
@@ -104,13 +108,13 @@ pub struct MirrorRow {
     pub source_cluster_id: String,
     /// The pattern of its topics.
     pub pattern: String,
-    /// `active`, `paused` or `promoted`.
-    pub state: String,
+    /// Its state.
+    pub state: MirrorStatus,
     /// Its limit in bytes per second; 0 for none.
     pub throttle: i64,
     /// Its topics, by name.
     pub topics: Vec<TopicRow>,
-    /// What does not work at present.
+    /// What does not work at present. Some have a [`ProblemKind`].
     pub problems: Vec<String>,
 }
 
@@ -119,8 +123,8 @@ pub struct MirrorRow {
 pub struct TopicRow {
     /// Its name.
     pub name: String,
-    /// `rewinding`, `copying` until it has first caught up, `mirroring`, `stopped`, `promoting`, `promoted` or `reversed`.
-    pub state: String,
+    /// Its state.
+    pub state: TopicStatus,
     /// Why it has stopped, or what else the operator should know.
     pub note: Option<String>,
     /// After its promotion: the number of offsets that the source has got since.
@@ -132,6 +136,11 @@ pub struct TopicRow {
 }
 
 impl TopicRow {
+    /// Returns true if clients cannot write to it.
+    pub fn is_read_only(&self) -> bool {
+        !matches!(self.state, TopicStatus::Promoted | TopicStatus::Reversed)
+    }
+
     /// Returns the sum of the partitions' lags in offsets, and their largest lag in milliseconds.
     pub fn lag(&self) -> (i64, i64) {
         self.partitions.iter().fold((0, 0), |(records, ms), p| (records.saturating_add(p.lag()), ms.max(p.lag_ms)))
@@ -143,8 +152,8 @@ impl TopicRow {
 pub struct PartitionRow {
     /// Its index.
     pub index: i32,
-    /// One of [`partition_state`].
-    pub state: String,
+    /// Its state.
+    pub state: PartitionStatus,
     /// The high watermark here; -1 if it is unknown.
     pub end: i64,
     /// The last stable offset here; -1 if it is unknown.
@@ -160,28 +169,6 @@ impl PartitionRow {
     pub fn lag(&self) -> i64 {
         self.source_end.saturating_sub(self.end.max(0)).max(0)
     }
-}
-
-/// The values of [`PartitionRow::state`].
-pub mod partition_state {
-    /// No leader has reported it.
-    pub const OFFLINE: &str = "offline";
-    /// Its leader looks for the source's leader, or compares the end of both logs.
-    pub const CONNECTING: &str = "connecting";
-    /// Its leader fetches from the source.
-    pub const FETCHING: &str = "fetching";
-    /// Its leader removes the records that were never mirrored, or waits for the rest of its topic.
-    pub const REWINDING: &str = "rewinding";
-    /// Its mirror is paused.
-    pub const PAUSED: &str = "paused";
-    /// Its topic has stopped.
-    pub const STOPPED: &str = "stopped";
-    /// Its leader ends the source's producers.
-    pub const SEALING: &str = "sealing";
-    /// It is ready to become writable.
-    pub const SEALED: &str = "sealed";
-    /// It is writable.
-    pub const PROMOTED: &str = "promoted";
 }
 
 /// What an [`AlterMirrorRequest`] asks for.

@@ -6,7 +6,7 @@ use super::create_change_delete::invalid;
 use super::source_client::{Listing, Source, all_acls};
 use super::topic_and_settings_sync::Leftovers;
 use crate::acl_lockout::{
-    Guard, NOT_ENFORCED, PLACEHOLDER, acls_after, closing_acl, lockout_message, open_without_acl, spare_cluster,
+    Guard, PLACEHOLDER, acls_after, closing_acl, lockout_message, not_enforced, open_without_acl, spare_cluster,
 };
 use crate::copied_acls_and_quotas::{Copies, keep_for_topics_that_stayed, withheld};
 use crate::first_few;
@@ -171,7 +171,7 @@ impl Mirrors {
             && (is_first || guard.is_none())
             && let Some(broker) = self.broker_without_authorizer().await
         {
-            let why = format!("broker {broker} {NOT_ENFORCED}");
+            let why = not_enforced(broker);
             let copies = image.mirrors.topics_of(name).filter(|(_, topic)| topic.state == TopicState::Mirroring);
             for (id, _) in copies {
                 submit(&self.shard, name, MirrorCommand::Stop(id, why.clone())).await.map_err(|error| error.message)?;
@@ -212,9 +212,9 @@ impl Mirrors {
             _ => return Ok(Vec::new()),
         };
         let (guard, me) = (Guard::of(&self.shard.config), self.shard.node_id());
-        let Some(guard) = guard else { return refuse(format!("broker {me} {NOT_ENFORCED}")) };
+        let Some(guard) = guard else { return refuse(not_enforced(me)) };
         if let Some(broker) = self.broker_without_authorizer().await {
-            return refuse(format!("broker {broker} {NOT_ENFORCED}"));
+            return refuse(not_enforced(broker));
         }
         // No link has the empty name, so this only adds ACLs.
         let image = self.shard.image();

@@ -4,7 +4,7 @@ use super::Mirrors;
 use super::commands::{SUBMIT_TIMEOUT_MS, submit};
 use super::source_client::{Listing, Source};
 use super::topic_and_settings_sync::Leftovers;
-use crate::acl_lockout::NOT_ENFORCED;
+use crate::acl_lockout::{StopCause, not_enforced};
 use crate::first_few;
 use crate::options::Options;
 use crate::shared_schemas::{left_after_deletion, note_on_exclusion, outlasts_mirror};
@@ -86,8 +86,7 @@ impl Mirrors {
         mut request: AlterMirrorRequest,
         caller: Caller<'_>,
     ) -> Result<Vec<String>, CommandError> {
-        let action = Action::from_wire(request.action)
-            .ok_or_else(|| invalid(format!("action {} is unknown", request.action)))?;
+        let action = Action::from_wire(request.action).ok_or_else(|| invalid(request.unknown_action_message()))?;
         request.action = action as i8;
         let (shard, name) = (&*self.shard, request.name.as_str());
         if action != Action::ReportDemand {
@@ -140,8 +139,10 @@ impl Mirrors {
     /// Refuses to continue topics that have stopped for lack of an authorizer, while that lasts and the source has ACLs.
     async fn check_resume(&self, name: &str, caller: Caller<'_>) -> Result<(), CommandError> {
         let image = self.shard.image();
-        // The metadata has only the text of the reason, also from earlier releases.
-        let is_held = |state: &TopicState| matches!(state, TopicState::Stopped(why) if why.ends_with(NOT_ENFORCED));
+        let is_held = |state: &TopicState| match state {
+            TopicState::Stopped(why) => StopCause::from_stored(why) == StopCause::NoAuthorizer,
+            _ => false,
+        };
         if !image.mirrors.topics_of(name).any(|(_, topic)| is_held(&topic.state)) {
             return Ok(());
         }
@@ -150,7 +151,7 @@ impl Mirrors {
             let (source, cluster, _) = self.look_at_source(name, link).await?;
             self.read_rights((name, link), &source, &cluster, &mut left).await.map_err(invalid)?;
             if left.has_acls {
-                return Err(invalid(format!("The mirror is not resumed, because broker {broker} {NOT_ENFORCED}.")));
+                return Err(invalid(format!("The mirror is not resumed, because {}.", not_enforced(broker))));
             }
         }
         caller.check_waits()
@@ -255,7 +256,7 @@ impl Mirrors {
 format!("Not copied, because it has moved here: {}. After a rehearsal, use the --forget flags of `coreline mirror alter`.", moved.in_words())
 }));
         // The link exists now, and tries again by itself.
-        Ok(match self.follow((name, &link), (&source, &cluster), &mut Surveyor::default(), true).await {
+        Ok(match self.follow((name, &link), (&source, &cluster), &mut Surveyor::default(), true, None).await {
             Ok(left) => {
                 warnings.into_iter().chain(Leftovers { undecided: Vec::new(), ..left }.into_messages()).collect()
             }

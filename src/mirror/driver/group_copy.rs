@@ -2,18 +2,17 @@
 
 use super::Mirrors;
 use super::group_plan::{Here, Pass, Plan, Sides, There, has_stayed, with_owners};
-use super::group_remarks::{NO_START, Remark};
+use super::group_remarks::{Note, Remark};
 use super::mirror_on_shard::Running;
 use super::offsets_state::{Group, Offsets, Reads};
 use super::source_client::Listing;
 use super::source_error::check;
-use crate::first_few;
 use crate::group_offset_ownership::{Owner, is_compared_since};
 use coreline_cluster::controller::image::TopicImage;
 use coreline_cluster::controller::mirrors::TopicState;
 use coreline_formats::cold::Gather;
 use coreline_formats::ids::{PartitionId, PartitionIndex, TopicId};
-use coreline_formats::protocol::mirror::partition_state;
+use coreline_formats::protocol::mirror::PartitionStatus;
 use coreline_formats::{Error, failure};
 use coreline_security::acl_binding::ResourceKind;
 use std::collections::BTreeSet;
@@ -241,11 +240,10 @@ impl Mirrors {
                 let (id, topic) = (&group.id, &of_topic[0].0.0);
                 let named = of_topic.iter().map(|((_, index), count)| format!("{topic}-{index} ({count} records)"));
                 let indexes = Vec::from_iter(of_topic.iter().map(|((_, index), _)| index.to_string())).join(",");
-                format!(
-                    "{NO_START} {id} in {}, {effect}, run after the promotion: coreline group reset {id} --topic \
-                     {topic}:{indexes} {target} --execute",
-                    first_few(&Vec::from_iter(named), ", ")
-                )
+                let advice = format!(
+                    "{effect}, run after the promotion: coreline group reset {id} --topic {topic}:{indexes} {target} --execute"
+                );
+                Note::no_start(id, &Vec::from_iter(named), &advice)
             }));
         }
         // The end of a topic of this cluster is not known. Offset 0 leaves the group where it is.
@@ -312,7 +310,7 @@ impl Mirrors {
         let image = self.shard.image();
         for (id, row) in self.progress_of_cluster(&running.name).await.partitions {
             if let Some(topic) = image.topic_by_id(TopicId(id)).filter(|topic| ids.contains(&topic.id))
-                && row.state != partition_state::FETCHING
+                && row.state != PartitionStatus::Fetching
             {
                 return Err(failure!(
                     "{}-{} is {}, so its offset cannot move back yet",

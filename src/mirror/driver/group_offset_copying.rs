@@ -2,7 +2,7 @@
 
 use super::Mirrors;
 use super::group_plan::Pass;
-use super::group_remarks::{Note, NoteKind, Remark, Remarks};
+use super::group_remarks::{Note, Remark, Remarks};
 use super::group_settings::GroupSettings;
 use super::messages::{MirrorCall, MirrorReply};
 use super::mirror_on_shard::Running;
@@ -20,7 +20,7 @@ use coreline_cluster::controller::mirrors::{Link, LinkState, TopicState};
 use coreline_coordinators::groups::copied_offsets::Changes;
 use coreline_formats::cold::Gather;
 use coreline_formats::ids::{BrokerId, PartitionId, PartitionIndex, TopicId};
-use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, partition_state};
+use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, PartitionStatus};
 use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
 use coreline_formats::{Error, failure};
 use coreline_jobs::{Kind, Obstacle, Rounds};
@@ -45,8 +45,8 @@ impl Mirrors {
         let call = match Action::from_wire(request.action) {
             Some(Action::RewindOffsets) => MirrorCall::RewindOffsets(request.topics.clone()),
             Some(Action::ListGroups) => MirrorCall::ListGroups,
-            _ if only == LastCopy::default() => MirrorCall::CopyOffsets(request.name.clone()),
-            _ => MirrorCall::CopyOffsetsOf(request.name.clone(), Box::new(only)),
+            _ if only == LastCopy::default() => MirrorCall::CopyOffsets(request.name.clone(), None),
+            _ => MirrorCall::CopyOffsets(request.name.clone(), Some(Box::new(only))),
         };
         match self.call(self.shard.last_shard(), call).await {
             Some(MirrorReply::Copied(copied)) => copied,
@@ -234,7 +234,7 @@ impl Mirrors {
             let lacks_id = |id| image.mirrors.topic(TopicId(id)).is_some_and(|topic| topic.source_id.is_nil());
             let unconfirmed = rows
                 .iter()
-                .filter(|(id, row)| row.state != partition_state::FETCHING || row.lag_ms > 0 && lacks_id(*id));
+                .filter(|(id, row)| row.state != PartitionStatus::Fetching || row.lag_ms > 0 && lacks_id(*id));
             pass.unconfirmed.extend(unconfirmed.map(|(topic, _)| TopicId(*topic)));
             let rows = rows.into_iter().filter(|(_, row)| row.end >= 0);
             let id = |topic, index| PartitionId { topic: TopicId(topic), index: PartitionIndex(index) };
@@ -276,8 +276,7 @@ impl Mirrors {
                 .notes
                 .replace(lasting.iter().filter_map(|remark| Some(remark.about(remarks.get(remark)?))).collect());
         }
-        let unstarted = pass.notes.take().into_iter().map(|text| Note { kind: NoteKind::NoStart, text });
-        let notes = remarks.iter().map(|(remark, groups)| remark.note(groups)).chain(unstarted);
+        let notes = remarks.iter().map(|(remark, groups)| remark.note(groups)).chain(pass.notes.take());
         failure.map_or_else(|| Ok(notes.collect()), Err)
     }
 

@@ -1,5 +1,6 @@
 //! Applies the [rules of ownership](crate::group_offset_ownership) to all offsets of one group. It sends no request.
 
+use super::group_remarks::Note;
 use super::local_groups::Local;
 use super::mirror_on_shard::Running;
 use super::offsets_state::{Group, Offsets};
@@ -35,7 +36,7 @@ pub(super) struct Pass<'a> {
     pub(super) only: Option<&'a LastCopy>,
     pub(super) handover: Handover,
     /// The notes that are about a single group.
-    pub(super) notes: RefCell<Vec<String>>,
+    pub(super) notes: RefCell<Vec<Note>>,
 }
 
 impl Pass<'_> {

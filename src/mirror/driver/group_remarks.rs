@@ -1,19 +1,20 @@
 //! What a pass tells the operator about groups.
 
 use crate::{first_few, states};
+use coreline_formats::protocol::mirror::ProblemKind;
 use std::collections::BTreeMap;
 
 /// The beginning of the note about groups that are to move, but whose offsets cannot be copied.
 const USED_HERE: &str = "These groups are or were in use in this cluster, so their offsets are not copied";
 
-/// The beginning of the note about share groups that are [undecided](states::UNDECIDED) because of their settings.
-const UNFIT: &str = "Undecided: these share groups would not work here as they do at the source";
+/// The reason in the note about share groups that are [undecided](ProblemKind::Undecided) because of their settings.
+const UNFIT: &str = "these share groups would not work here as they do at the source";
 
 /// The same for other groups.
-const NO_SETTINGS: &str = "Undecided: the settings of these groups do not all apply here";
+const NO_SETTINGS: &str = "the settings of these groups do not all apply here";
 
 /// The beginning of the note about partitions for which the source does not tell where a share group has begun.
-pub(super) const NO_START: &str = "The source has no start offset for share group";
+const NO_START: &str = "The source has no start offset for share group";
 
 /// What a note means for a promotion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,15 +41,21 @@ impl Note {
     /// Restores the kind of a note that a broker has responded with. AlterMirror carries only its text, also between releases,
     /// so the beginnings must not change.
     pub(super) fn from_wire(text: String) -> Self {
-        let kinds = [
-            (USED_HERE, NoteKind::UsedHere),
-            (UNFIT, NoteKind::UnfitSettings),
-            (NO_SETTINGS, NoteKind::UnfitSettings),
-            (states::UNDECIDED, NoteKind::Uncopied),
-            (NO_START, NoteKind::NoStart),
-        ];
-        let found = kinds.into_iter().find(|(beginning, _)| text.starts_with(*beginning));
-        Self { kind: found.map_or(NoteKind::Other, |(_, kind)| kind), text }
+        let is_about = |why: &str| text.starts_with(&ProblemKind::Undecided.describe(why));
+        let kind = match ProblemKind::from_wire(&text) {
+            Some(ProblemKind::Undecided) if is_about(UNFIT) || is_about(NO_SETTINGS) => NoteKind::UnfitSettings,
+            Some(ProblemKind::Undecided) => NoteKind::Uncopied,
+            _ if text.starts_with(USED_HERE) => NoteKind::UsedHere,
+            _ if text.starts_with(NO_START) => NoteKind::NoStart,
+            _ => NoteKind::Other,
+        };
+        Self { kind, text }
+    }
+
+    /// Tells that the source has no start offset for a share group in some partitions, and what follows from that.
+    pub(super) fn no_start(group: &str, partitions: &[String], advice: &str) -> Self {
+        let text = format!("{NO_START} {group} in {}, {advice}", first_few(partitions, ", "));
+        Self { kind: NoteKind::NoStart, text }
     }
 
     /// Returns true if it names groups that are [undecided](states::State::Undecided).
@@ -99,15 +106,15 @@ impl Remark {
             Self::Forbidden => return states::undecided(states::Kind::Group, groups),
             Self::NoSettings | Self::Unfit => {
                 let (text, groups) = (if self == Self::Unfit { UNFIT } else { NO_SETTINGS }, first_few(groups, ", "));
-                return format!("{text}: {groups}; correct that, or add them to the pattern of --exclude-groups");
+                let why = format!("{text}: {groups}; correct that, or add them to the pattern of --exclude-groups");
+                return ProblemKind::Undecided.describe(&why);
             }
             Self::Uncopied => {
-                return format!(
-                    "{}: the offsets of these groups are not all copied: {}; select them in that mirror, or add them to the \
+                return ProblemKind::Undecided.describe(&format!(
+                    "the offsets of these groups are not all copied: {}; select them in that mirror, or add them to the \
                      pattern of --exclude-groups in this one",
-                    states::UNDECIDED,
                     first_few(groups, ", ")
-                );
+                ));
             }
             Self::MovedButActive => "These groups have moved here, but have members at the source; stop those",
             Self::DeletedThere => {
@@ -137,5 +144,7 @@ mod tests {
             let note = remark.note(&["g".to_owned()]);
             assert_eq!(Note::from_wire(note.text.clone()), note);
         }
+        let note = Note::no_start("g", &["t-0".to_owned()], "so it gets all their records here");
+        assert_eq!(Note::from_wire(note.text.clone()), note);
     }
 }

@@ -10,10 +10,9 @@ use coreline_node::cores::messages::ShardCall;
 pub enum MirrorCall {
     /// What the receiver knows about the mirror with this name.
     Progress(String),
-    /// To the last shard: copy the group offsets of the mirror with this name now, for a promotion.
-    CopyOffsets(String),
-    /// As `CopyOffsets`, only for the groups of an application and for other groups' offsets in its topics.
-    CopyOffsetsOf(String, Box<LastCopy>),
+    /// To the last shard: copy the group offsets of the mirror with this name now, for the promotion of all of it or of an
+    /// application.
+    CopyOffsets(String, Option<Box<LastCopy>>),
     /// To the last shard: name the groups of this broker and their topics.
     ListGroups,
     /// To the last shard: move the group offsets of these topics back, for a reversal.

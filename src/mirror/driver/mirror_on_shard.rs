@@ -12,7 +12,7 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::commands::MirrorCommand;
 use coreline_cluster::controller::mirrors::{Link, LinkState, TopicState};
 use coreline_formats::ids::{PartitionId, TopicId};
-use coreline_formats::protocol::mirror::{Progress, partition_state};
+use coreline_formats::protocol::mirror::{PartitionStatus, Progress};
 use coreline_io::sync::Notify;
 use coreline_io::{Monotonic, TaskGroup};
 use coreline_node::Shard;
@@ -197,9 +197,9 @@ impl Running {
             }
             // A promotion records these ends, and group offsets are capped at them.
             let mut row = partition.row(ends.filter(|_| is_end_known(shard, partition.id)), now);
-            if row.state == partition_state::FETCHING && self.awaits_comparison(&partition) {
+            if row.state == PartitionStatus::Fetching && self.awaits_comparison(&partition) {
                 // A promotion waits for that.
-                partition_state::CONNECTING.clone_into(&mut row.state);
+                row.state = PartitionStatus::Connecting;
                 self.witnesses_wanted.notify_all();
             }
             progress.partitions.push((partition.id.topic.0, row));
@@ -217,16 +217,17 @@ impl Running {
         let (image, now) = (self.shard.image(), self.shard.runtime.now());
         let mut totals = MirrorTotals { bytes: self.copied_bytes.get(), ..MirrorTotals::default() };
         for partition in self.select(|_| true) {
-            let ends = self.shard.store.log(partition.id).end_offsets();
-            let row = partition.row(ends, now);
+            let row = partition.row(self.shard.store.log(partition.id).end_offsets(), now);
             totals.add_lag(&partition.key.0, (row.lag().unsigned_abs(), row.lag_ms.unsigned_abs()));
             let has_warning = image.mirrors.topic(partition.id.topic).is_some_and(|topic| topic.warning.is_some());
-            *totals.states.entry(if has_warning { "warning" } else { partition.state(ends) }).or_default() += 1;
+            let state = if has_warning { "warning" } else { row.state.as_str() };
+            *totals.states.entry(state.to_owned()).or_default() += 1;
             pause().await;
         }
-        totals
-            .states
-            .insert("written_at_source", self.written_at_source.borrow().values().map(|(count, _)| count).sum());
+        totals.states.insert(
+            "written_at_source".to_owned(),
+            self.written_at_source.borrow().values().map(|(count, _)| count).sum(),
+        );
         totals
     }
 }

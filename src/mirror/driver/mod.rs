@@ -189,9 +189,8 @@ impl Mirrors {
                 MirrorReply::Done
             }
             MirrorCall::RewindOffsets(topics) => MirrorReply::Copied(Box::pin(self.rewind_offsets(&topics)).await),
-            MirrorCall::CopyOffsets(name) => MirrorReply::Copied(Box::pin(self.copy_last_offsets(&name, None)).await),
-            MirrorCall::CopyOffsetsOf(name, application) => {
-                MirrorReply::Copied(Box::pin(self.copy_last_offsets(&name, Some(&application))).await)
+            MirrorCall::CopyOffsets(name, only) => {
+                MirrorReply::Copied(Box::pin(self.copy_last_offsets(&name, only.as_deref())).await)
             }
             MirrorCall::ListGroups => MirrorReply::Copied(Box::pin(self.list_group_topics()).await),
         }

@@ -6,7 +6,7 @@ use crate::next_offset_and_batches::Cursor;
 use crate::source_response_parsing::Leader;
 use coreline_formats::ids::{LeaderEpoch, PartitionId};
 use coreline_formats::log::batch::RecordBatchHeader;
-use coreline_formats::protocol::mirror::{PartitionRow, partition_state};
+use coreline_formats::protocol::mirror::{PartitionRow, PartitionStatus};
 use coreline_io::Monotonic;
 use coreline_store::EndOffsets;
 use std::cell::{Cell, RefCell};
@@ -178,17 +178,17 @@ impl Partition {
         }
     }
 
-    pub(super) fn state(&self, ends: Option<EndOffsets>) -> &'static str {
+    fn state(&self, ends: Option<EndOffsets>) -> PartitionStatus {
         let is_replicated = ends.is_some_and(|ends| ends.high_watermark == ends.log_end);
         match self.duty.get() {
-            Duty::Copy if self.confirmed_end().is_some() => partition_state::FETCHING,
-            Duty::Copy => partition_state::CONNECTING,
-            Duty::Rewind => partition_state::REWINDING,
-            Duty::Pause => partition_state::PAUSED,
-            Duty::Stop => partition_state::STOPPED,
-            Duty::Seal if is_replicated && matches!(*self.step.borrow(), Step::Sealed) => partition_state::SEALED,
-            Duty::Seal => partition_state::SEALING,
-            Duty::None => partition_state::OFFLINE,
+            Duty::Copy if self.confirmed_end().is_some() => PartitionStatus::Fetching,
+            Duty::Copy => PartitionStatus::Connecting,
+            Duty::Rewind => PartitionStatus::Rewinding,
+            Duty::Pause => PartitionStatus::Paused,
+            Duty::Stop => PartitionStatus::Stopped,
+            Duty::Seal if is_replicated && matches!(*self.step.borrow(), Step::Sealed) => PartitionStatus::Sealed,
+            Duty::Seal => PartitionStatus::Sealing,
+            Duty::None => PartitionStatus::Offline,
         }
     }
 
@@ -198,7 +198,7 @@ impl Partition {
         let is_current = age < CONFIRMED_FOR && self.confirmed_end().is_some_and(|end| end >= source.end);
         PartitionRow {
             index: self.key.1,
-            state: self.state(ends).to_owned(),
+            state: self.state(ends),
             end: ends.map_or(-1, |ends| ends.high_watermark.0),
             last_stable: ends.map_or(-1, |ends| ends.last_stable.0),
             source_end: source.end,

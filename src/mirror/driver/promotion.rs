@@ -35,7 +35,7 @@ use coreline_cluster::controller::{ClusterImage, CommandError};
 use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::{LeaderEpoch, TopicId};
-use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, TopicRow, flag, partition_state};
+use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest, PartitionStatus, TopicRow, flag};
 use coreline_formats::{Error, failure};
 use coreline_io::Monotonic;
 use std::collections::{BTreeMap, BTreeSet};
@@ -447,7 +447,7 @@ impl Promotion<'_> {
             only.extend(moving.needs(&around));
         }
         let left = mirrors
-            .follow_only((name, &link), (&source, &cluster), &mut Surveyor::default(), true, only.as_ref())
+            .follow((name, &link), (&source, &cluster), &mut Surveyor::default(), true, only.as_ref())
             .await
             .map_err(unreachable)?;
         if self.moving.is_none() && !left.failures.is_empty() {
@@ -633,9 +633,7 @@ impl Promotion<'_> {
         loop {
             let rows = self.rows(&topics).await?;
             let Some(row) = rows.iter().find(|row| {
-                row.partitions
-                    .iter()
-                    .any(|p| ![partition_state::SEALED, partition_state::PROMOTED].contains(&&*p.state))
+                row.partitions.iter().any(|p| !matches!(p.state, PartitionStatus::Sealed | PartitionStatus::Promoted))
             }) else {
                 break;
             };

@@ -3,13 +3,14 @@
 use super::Mirrors;
 use super::commands::submit;
 use super::source_client::{Listing, Source};
-use crate::shared_schemas::{IDS_DIFFER, lost_changes, outlasts_mirror};
+use crate::shared_schemas::{lost_changes, outlasts_mirror};
 use crate::source_response_parsing::Cluster;
 use coreline_cluster::controller::CommandError;
 use coreline_cluster::controller::commands::MirrorCommand;
 use coreline_cluster::controller::mirrors::schemas::{local_logs, own_log};
 use coreline_formats::ids::LeaderEpoch;
 use coreline_formats::log::schema_ids::{SubjectMove, TOPIC, is_registry_topic};
+use coreline_formats::protocol::mirror::{ProblemKind, TopicStatus};
 use coreline_formats::{Error, failure};
 use futures_util::future::{Either, select};
 use std::pin::pin;
@@ -49,7 +50,7 @@ impl Mirrors {
             Either::Left((true, _))
         );
         if let Some(trouble) = schemas.trouble().filter(|trouble| trouble.needs_operator) {
-            return Some(format!("{IDS_DIFFER}: {}; {}", trouble.cause, trouble.next_step));
+            return Some(ProblemKind::IdsDiffer.describe(&format!("{}; {}", trouble.cause, trouble.next_step)));
         }
         let ((log, ends), here) = (copy.filter(|_| is_current)?, schemas.own_log_end());
         ends.first().filter(|there| **there > here).map(|there| lost_changes(&log, here, *there))
@@ -68,7 +69,8 @@ impl Mirrors {
             let ends = source.ends(&source.metadata(Listing::Named(&names)).await?, &names).await?;
             for row in self.describe(link).await.map_err(|error| error.message)?.topics {
                 let Some(ends) = ends.get(row.name.as_str()) else { continue };
-                if row.state == "stopped" || row.partitions.iter().zip(ends).any(|(here, end)| here.last_stable < *end)
+                if row.state == TopicStatus::Stopped
+                    || row.partitions.iter().zip(ends).any(|(here, end)| here.last_stable < *end)
                 {
                     return Err(failure!(
                         "{} lacks schemas of the source; see `coreline mirror describe {link}`, or use --ignore-warnings",

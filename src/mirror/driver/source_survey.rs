@@ -25,6 +25,24 @@ pub(super) struct Wanted<'a> {
     pub(super) others: bool,
 }
 
+/// A topic in which a group has offsets: one message in the response to `ListGroups`.
+#[derive(Debug, PartialEq, Eq)]
+struct GroupTopic<'a> {
+    group: &'a str,
+    topic: &'a str,
+}
+
+impl<'a> GroupTopic<'a> {
+    /// The topic comes first, because no topic has a blank in its name.
+    fn to_wire(&self) -> String {
+        format!("{} {}", self.topic, self.group)
+    }
+
+    fn from_wire(line: &'a str) -> Option<Self> {
+        line.split_once(' ').map(|(topic, group)| Self { group, topic })
+    }
+}
+
 impl Source {
     /// Returns the surroundings, and the list of groups from which they come.
     pub(super) async fn survey(
@@ -65,14 +83,14 @@ impl Source {
 }
 
 impl Mirrors {
-    /// Returns `TOPIC GROUP` for each topic in which a group of this broker has offsets. No topic has a blank in its name.
+    /// Returns a [`GroupTopic`] for each topic in which a group of this broker has offsets.
     pub(super) async fn list_group_topics(&self) -> Result<Vec<String>, Error> {
         let (image, mut lines) = (self.shard.image(), Vec::new());
         for group in self.local_groups().await? {
             let offsets = self.read_local(&group).await?.offsets;
             let topics: BTreeSet<&str> =
                 offsets.keys().filter_map(|id| Some(&*image.topic_by_id(id.topic)?.name)).gather();
-            lines.extend(topics.iter().map(|topic| format!("{topic} {}", group.id)));
+            lines.extend(topics.into_iter().map(|topic| GroupTopic { group: &group.id, topic }.to_wire()));
         }
         Ok(lines)
     }
@@ -84,11 +102,23 @@ impl Mirrors {
         let lines = self.commit_on_all_brokers(&request).await?;
         let topics = self.shard.image().visible_topics().map(|topic| topic.name.to_string()).gather();
         let mut around = Surroundings { topics, ..Surroundings::default() };
-        for (topic, group) in lines.iter().filter_map(|line| line.split_once(' ')) {
+        for GroupTopic { group, topic } in lines.iter().map(String::as_str).filter_map(GroupTopic::from_wire) {
             let facts = around.groups.entry(group.to_owned()).or_default();
             facts.offsets.entry(topic.to_owned()).or_default();
             facts.has_members = !is_gone;
         }
         Ok(around)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_with_blanks_in_its_id_keeps_its_topic_between_brokers() {
+        let sent = GroupTopic { group: "night shift", topic: "orders" };
+        assert_eq!(sent.to_wire(), "orders night shift");
+        assert_eq!(GroupTopic::from_wire("orders night shift"), Some(sent));
     }
 }

@@ -134,7 +134,7 @@ impl Mirrors {
     ) -> Result<(), Error> {
         let cluster = running.source.metadata(Listing::All).await?;
         if link.state == LinkState::Active {
-            let left = self.follow((&running.name, link), (&running.source, &cluster), surveyor, is_full).await?;
+            let left = self.follow((&running.name, link), (&running.source, &cluster), surveyor, is_full, None).await?;
             match left.failures.iter().find(|failure| needs_operator(failure)).or(left.failures.first()) {
                 Some(failure) => job.report(Some(obstacle(failure, &running.name))),
                 // Other rounds leave out what may have failed.
@@ -158,19 +158,8 @@ impl Mirrors {
     }
 
     /// Makes this cluster follow one listing of the source. Only with `is_full` are the settings of known topics, the ACLs and the
-    /// quotas read.
+    /// quotas read. With `only`, other topics are neither created nor updated.
     pub(super) async fn follow(
-        &self,
-        link: (&str, &Link),
-        source: (&Source, &Cluster),
-        surveyor: &mut Surveyor,
-        is_full: bool,
-    ) -> Result<Leftovers, Error> {
-        self.follow_only(link, source, surveyor, is_full, None).await
-    }
-
-    /// As [`Self::follow`]. With `only`, other topics are neither created nor updated.
-    pub(super) async fn follow_only(
         &self,
         (name, link): (&str, &Link),
         (source, cluster): (&Source, &Cluster),

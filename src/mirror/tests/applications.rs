@@ -7,7 +7,7 @@ use crate::group_offset_ownership::Handover;
 use crate::topic_selection::Selection;
 use crate::what_moves_together::{GroupFacts, Move, Surroundings};
 use coreline_cluster::controller::Command;
-use coreline_cluster::controller::commands::{MirrorCommand, ReversedTopic, SourceSecurity, TopicRef};
+use coreline_cluster::controller::commands::{MirrorCommand, ReversedTopic, SourceSecurity, TopicRef, ended_moves};
 use coreline_cluster::controller::mirrors::applications::{Application, Moved};
 use coreline_cluster::controller::mirrors::{Copied, Extras, Link, LinkChange};
 use coreline_formats::ids::LeaderEpoch;
@@ -339,7 +339,9 @@ fn a_user_moves_once_and_must_exist() {
     let said = bed.mirror(MirrorCommand::Forget(Application { groups: set("g"), ..Application::default() }.into()));
     let expected =
         ["Follows the source again: groups g; reading in", "Stays here with another application: users User:r"];
-    assert_eq!(said.expect("forgotten"), expected);
+    let said = said.expect("forgotten");
+    assert_eq!(said, expected);
+    assert_eq!(Vec::from_iter(ended_moves(said)), [expected[0]]);
 }
 
 #[test]

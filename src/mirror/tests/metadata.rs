@@ -12,7 +12,7 @@ use coreline_cluster::controller::mirrors::{Extras, Link, LinkState, SourceAcces
 use coreline_cluster::controller::records::{ConfigResource, decode_records, encode_image, encode_records};
 use coreline_cluster::controller::{ClusterImage, Command, Context, MetadataRecord, NewTopic, Outcome, evaluate};
 use coreline_formats::ids::{BrokerId, LeaderEpoch, TopicId};
-use coreline_formats::protocol::mirror::{PartitionRow, TopicRow};
+use coreline_formats::protocol::mirror::{PartitionRow, PartitionStatus, TopicRow, TopicStatus};
 use coreline_security::Secret;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use uuid::Uuid;
@@ -201,8 +201,8 @@ fn the_first_copy_ends_although_the_source_stays_ahead() {
     let (bed, mut surveyor) = (Bed::new(), Surveyor::default());
     let found = [(0, -1), (0, 100), (99, 150), (120, 200)].map(|(end, source_end)| {
         let partition =
-            PartitionRow { state: "fetching".to_owned(), end, source_end, lag_ms: 9000, ..Default::default() };
-        let (name, state) = ("a".to_owned(), "copying".to_owned());
+            PartitionRow { state: PartitionStatus::Fetching, end, source_end, lag_ms: 9000, ..Default::default() };
+        let (name, state) = ("a".to_owned(), TopicStatus::Copying);
         surveyor
             .caught_up(&bed.image, &[TopicRow { name, state, partitions: vec![partition], ..Default::default() }])
             .len()

@@ -11,7 +11,7 @@ use super::reversal::{Next, next_step};
 use super::{fuzz, promotion_conditions, source_security_settings};
 use coreline_cluster::controller::mirrors::{Rewind, SetAside, SourceAccess};
 use coreline_formats::ids::BrokerId;
-use coreline_formats::protocol::mirror::{PartitionRow, TopicRow};
+use coreline_formats::protocol::mirror::{PartitionRow, PartitionStatus, TopicRow};
 use coreline_formats::protocol::source_versions::check_response;
 use coreline_security::Secret;
 use proptest::prelude::*;
@@ -88,25 +88,24 @@ fn without_a_session_each_partition_comes_first_in_turn() {
 
 #[test]
 fn a_promotion_waits_for_the_ends_the_comparison_and_open_transactions() {
-    let topic = |state: &str, end, last_stable| {
-        let partition =
-            PartitionRow { state: state.to_owned(), end, last_stable, source_end: 9, ..PartitionRow::default() };
+    let topic = |state: PartitionStatus, end, last_stable| {
+        let partition = PartitionRow { state, end, last_stable, source_end: 9, ..PartitionRow::default() };
         TopicRow { name: "t".to_owned(), partitions: vec![partition], ..TopicRow::default() }
     };
-    assert_eq!(promotion_conditions::obstacle(&topic("fetching", 9, 9), &[9]), None);
+    assert_eq!(promotion_conditions::obstacle(&topic(PartitionStatus::Fetching, 9, 9), &[9]), None);
     let table: [(_, &[i64], _); 5] = [
-        (topic("fetching", 9, 9), &[9, 0], "2 partitions at the source"),
-        (topic("fetching", 9, 9), &[10], "at 10 at the source"),
-        (topic("fetching", 9, 9), &[8], "at 8 at the source"),
-        (topic("connecting", 9, 9), &[9], "t-0 is connecting"),
-        (topic("fetching", 9, 4), &[9], "open transaction at offset 4"),
+        (topic(PartitionStatus::Fetching, 9, 9), &[9, 0], "2 partitions at the source"),
+        (topic(PartitionStatus::Fetching, 9, 9), &[10], "at 10 at the source"),
+        (topic(PartitionStatus::Fetching, 9, 9), &[8], "at 8 at the source"),
+        (topic(PartitionStatus::Connecting, 9, 9), &[9], "t-0 is connecting"),
+        (topic(PartitionStatus::Fetching, 9, 4), &[9], "open transaction at offset 4"),
     ];
     for (topic, ends, expected) in table {
         assert!(promotion_conditions::obstacle(&topic, ends).is_some_and(|why| why.contains(expected)), "{expected}");
     }
     let expected =
         "t-0: mirrored up to offset 6; at least 3 offsets are missing; open transactions from offset 4 on are aborted";
-    assert_eq!(promotion_conditions::losses(&topic("fetching", 6, 4)), [expected]);
+    assert_eq!(promotion_conditions::losses(&topic(PartitionStatus::Fetching, 6, 4)), [expected]);
 }
 
 #[test]

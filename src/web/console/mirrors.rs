@@ -5,10 +5,11 @@ use super::{Page, Tab};
 use crate::answer::Refusal;
 use crate::app::{App, Work};
 use crate::request::Asked;
-use coreline_client::mirrors::{describe_with_details, remark, seconds};
+use coreline_client::Admin;
+use coreline_client::mirrors::{remark, seconds};
 use coreline_cluster::controller::mirrors::LinkDetails;
 use coreline_connection::Client;
-use coreline_formats::protocol::mirror::{MirrorRow, TopicRow};
+use coreline_formats::protocol::mirror::{MirrorRow, TopicRow, TopicStatus};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use maud::{Html, html};
@@ -19,14 +20,15 @@ const REFRESH: Duration = Duration::from_secs(3);
 
 pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     asked.user.check(Operation::Describe, Resource::Cluster)?;
-    let ask =
-        |work: &Work| describe_with_details(&mut Client::connect(&work.access.servers, &work.access.options)?, "");
+    let ask = |work: &Work| {
+        Admin::new(&mut Client::connect(&work.access.servers, &work.access.options)?).describe_mirrors("")
+    };
     let mirrors = app.on_thread(asked.user.asker(), ask).await?;
     let content = html! {
         @if mirrors.is_empty() {
             p.muted { "There are no mirrors. " code { "coreline mirror create" } " copies topics from another cluster with the same offsets." }
         }
-        @for (one, details) in mirrors { (mirror(one, &details)) }
+        @for (one, details) in mirrors { (mirror(one, &details.link)) }
     };
     let above = Some(vec![("Topics".to_owned(), "/console/topics".to_owned())]);
     Ok(Page { title: "Mirrors".to_owned(), tab: Tab::Topics, above, content, refresh: Some(REFRESH) })
@@ -36,8 +38,12 @@ fn mirror(mut mirror: MirrorRow, details: &LinkDetails) -> Html {
     mirror.topics.sort_by_cached_key(|topic| Reverse((topic.note.is_some(), topic.lag())));
     let throttle =
         if mirror.throttle > 0 { format!("{}/s", bytes(mirror.throttle.unsigned_abs())) } else { "none".to_owned() };
-    let texts =
-        [("State", &mirror.state), ("Source", &mirror.source), ("Topics", &mirror.pattern), ("Throttle", &throttle)];
+    let texts = [
+        ("State", mirror.state.as_str()),
+        ("Source", mirror.source.as_str()),
+        ("Topics", mirror.pattern.as_str()),
+        ("Throttle", throttle.as_str()),
+    ];
     html! {
         h2 { (mirror.name) }
         (facts(texts.map(|(name, text)| (name, html! { (text) }))))
@@ -56,14 +62,14 @@ fn mirror(mut mirror: MirrorRow, details: &LinkDetails) -> Html {
 
 fn cells(topic: &TopicRow) -> [Html; 5] {
     let (records, ms) = topic.lag();
-    let tone = match topic.state.as_str() {
+    let tone = match topic.state {
         _ if topic.note.is_some() => Tone::Bad,
-        "mirroring" => Tone::Good,
+        TopicStatus::Mirroring => Tone::Good,
         _ => Tone::Plain,
     };
     [
         html! { a href=(address(&["console", "topics", &topic.name], &[])) { (topic.name) } },
-        badge(tone, &topic.state),
+        badge(tone, topic.state.as_str()),
         html! { (number(records)) },
         html! { (seconds(ms)) },
         html! { (remark(topic)) },

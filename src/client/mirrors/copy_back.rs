@@ -1,56 +1,33 @@
-//! `coreline mirror copy-back`: appends the records that were written here after a promotion to the source, and sets groups there
+//! Rolls back an application: appends the records that were written here after a promotion to the source, and sets groups there
 //! to the same records. It is a client of both clusters, because a mirror never changes its source.
 
 mod matching;
 
-use super::{describe_one, is_read_only, output};
-use crate::CommonArgs;
-use crate::client_config::options_of_file;
-use crate::dry_run::DryRun;
-use crate::terminal::note;
-use coreline_client::Admin;
-use coreline_client::fetched_records::Record;
-use coreline_client::groups::{Groups, TopicPartition};
-use coreline_client::in_words::counted;
-use coreline_client::leaders::{Leaders, Topics};
-use coreline_client::mirrors::describe;
-use coreline_client::offset_reset::{self, Offsets};
-use coreline_client::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader, Start};
-use coreline_client::record_sender::{BUFFER_BYTES, LineError, SendOptions, Sender};
-use coreline_client::settings::{Kind, key_and_value};
+use super::verify::check_source;
+use crate::fetched_records::Record;
+use crate::groups::{Groups, TopicPartition};
+use crate::in_words::counted;
+use crate::leaders::{Leaders, Topics};
+use crate::offset_reset::{self, Offsets};
+use crate::record_reader::{IsolationLevel, PARTITION_BYTES, ReadOptions, Reader, Start};
+use crate::record_sender::{BUFFER_BYTES, LineError, SendOptions, Sender};
+use crate::settings::{Kind, key_and_value};
+use crate::topic_changes::Mode;
+use crate::{Admin, ClusterAccess};
 use coreline_connection::{Compression, ConnectOptions, NewRecord, OffsetSpec};
 use coreline_formats::cold::Gather;
-use coreline_formats::protocol::mirror::{MirrorRow, TopicRow};
+use coreline_formats::protocol::mirror::{MirrorRow, TopicRow, TopicStatus};
 use coreline_formats::{Error, failure};
 use matching::{Fingerprint, Habits, Matcher, timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::path::PathBuf;
 use std::time::Duration;
 
 /// How long one request may take, and how long a broker may be away.
-const TIMEOUT: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(100);
 const BATCH_BYTES: usize = 256 << 10;
 const RETRIES: u32 = 100;
-
-#[derive(Debug, clap::Args)]
-#[command(group(clap::ArgGroup::new("application").args(["topics", "groups"]).required(true).multiple(true)))]
-pub(super) struct CopyBackArgs {
-    /// The name of the mirror.
-    name: String,
-    /// Copy the committed records that this topic has got since its promotion. Can be repeated.
-    #[arg(long = "topic", value_name = "TOPIC")]
-    topics: Vec<String>,
-    /// Let this group continue at the source with the first records that it has not read here. Can be repeated.
-    #[arg(long = "group", value_name = "GROUP")]
-    groups: Vec<String>,
-    /// A properties file with the Kafka client settings for TLS and SASL at the source, for a user that may write there.
-    #[arg(long, value_name = "FILE")]
-    source_config: Option<PathBuf>,
-    #[command(flatten)]
-    pub(super) dry_run: DryRun,
-}
 
 /// One of the two clusters.
 struct Side {
@@ -164,7 +141,8 @@ struct Task {
     positions: BTreeMap<String, i64>,
 }
 
-struct Rollback {
+/// The connections to both clusters. After any failure, a rollback can be repeated.
+pub struct Rollback {
     here: Side,
     source: Side,
     /// The topics of all mirrors of the source.
@@ -173,26 +151,70 @@ struct Rollback {
 }
 
 impl Rollback {
+    /// Connects to the source of `mirror` and to this cluster, whose mirrors are `all`.
+    pub fn connect(
+        mirror: &MirrorRow,
+        all: Vec<MirrorRow>,
+        source_options: ConnectOptions,
+        here: ClusterAccess,
+        mode: Mode,
+    ) -> Result<Self, Error> {
+        let is_related = |other: &MirrorRow| other.source_cluster_id == mirror.source_cluster_id;
+        let rows = all.into_iter().filter(is_related).flat_map(|other| other.topics);
+        let mirrored = rows.map(|row| (row.name.clone(), row)).gather();
+        let mut source = Side::connect("the source", &mirror.source, source_options)?;
+        check_source(source.reader.leaders(), mirror)?;
+        let here = Side::connect("this cluster", &here.servers, here.options)?;
+        Ok(Self { here, source, mirrored, is_dry_run: mode == Mode::ValidateOnly })
+    }
+
+    /// Copies the records of some topics, and sets the offsets of some groups. Returns what was done. `note` gets the
+    /// warnings at once, because a later group may fail.
+    pub fn run(&mut self, topics: &[String], groups: &[String], note: impl Fn(String)) -> Result<Vec<String>, Error> {
+        let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+        let mut positions: BTreeMap<String, Offsets> = groups.iter().map(|id| (id.clone(), Offsets::new())).gather();
+        let again = |why: Error| why.reworded(|why| format!("{why}. The command can be repeated."));
+        for (at, mut task) in self.plan(topics, groups)? {
+            let count =
+                self.carry_out(&at, &mut task).map_err(|why| again(why.about(format_args!("{}-{}", at.0, at.1))))?;
+            if task.is_copied {
+                *counts.entry(at.0.clone()).or_default() += count;
+            }
+            for (group, next) in task.positions {
+                positions.entry(group).or_default().insert(at.clone(), next);
+            }
+        }
+        let verb = if self.is_dry_run { "Would copy" } else { "Copied" };
+        let copied =
+            |(topic, count): (&String, &usize)| format!("{verb} {} of topic {topic}.", counted(count, "record"));
+        let mut lines = Vec::from_iter(counts.iter().map(copied));
+        for (group, offsets) in &positions {
+            let line = self.set_offsets(group, offsets, &note);
+            lines.push(line.map_err(|why| again(why.about(format_args!("group {group}"))))?);
+        }
+        Ok(lines)
+    }
+
     /// Returns the offset up to which both clusters have the same records in a partition.
     fn common_end(&self, (topic, index): &TopicPartition) -> i64 {
         match self.mirrored.get(topic) {
-            Some(row) if is_read_only(row) => i64::MAX,
+            Some(row) if row.is_read_only() => i64::MAX,
             row => row.and_then(|row| row.partitions.iter().find(|p| p.index == *index)).map_or(0, |p| p.end),
         }
     }
 
     /// Checks all that can be checked before the first change.
-    fn plan(&mut self, args: &CopyBackArgs) -> Result<BTreeMap<TopicPartition, Task>, Error> {
+    fn plan(&mut self, topics: &[String], groups: &[String]) -> Result<BTreeMap<TopicPartition, Task>, Error> {
         let mut tasks: BTreeMap<TopicPartition, Task> = BTreeMap::new();
-        for topic in &args.topics {
-            if let Some(row) = self.mirrored.get(topic).filter(|row| row.state != "promoted") {
+        for topic in topics {
+            if let Some(row) = self.mirrored.get(topic).filter(|row| row.state != TopicStatus::Promoted) {
                 return Err(failure!("expected a topic that is promoted, but {topic} is {}; leave it out", row.state));
             }
             for at in self.here.partitions(topic)? {
                 tasks.entry(at).or_default().is_copied = true;
             }
         }
-        for group in &args.groups {
+        for group in groups {
             for side in [&mut self.here, &mut self.source] {
                 if offset_reset::state_with_members(&mut side.groups, group)?.is_some() {
                     return Err(failure!("group {group} has members at {}; stop them", side.name));
@@ -286,7 +308,7 @@ impl Rollback {
         Ok(missing.len())
     }
 
-    fn set_offsets(&mut self, group: &str, offsets: &Offsets) -> Result<String, Error> {
+    fn set_offsets(&mut self, group: &str, offsets: &Offsets, note: &impl Fn(String)) -> Result<String, Error> {
         let partitions = counted(offsets.len(), "partition");
         if offsets.is_empty() {
             return Ok(format!("Group {group} has no offsets here."));
@@ -294,44 +316,8 @@ impl Rollback {
             return Ok(format!("Would set the offsets of group {group} in {partitions}."));
         }
         let plan = offset_reset::within_logs(&mut self.source.groups, offsets)?;
-        plan.limits.iter().for_each(|limit| note(format_args!("At the source, for group {group}, {limit}.")));
+        plan.limits.iter().for_each(|limit| note(format!("At the source, for group {group}, {limit}.")));
         offset_reset::apply(&mut self.source.groups, group, &plan.offsets)?;
         Ok(format!("Set the offsets of group {group} in {partitions}."))
     }
-}
-
-pub(super) fn run(args: &CopyBackArgs, common: &CommonArgs) -> Result<String, Error> {
-    let client = &mut common.connect(TIMEOUT)?;
-    let (mirror, _) = describe_one(client, &args.name)?;
-    let is_related = |other: &MirrorRow| other.source_cluster_id == mirror.source_cluster_id;
-    let rows = describe(client, "")?.into_iter().filter(is_related).flat_map(|other| other.topics);
-    let mirrored = rows.map(|row| (row.name.clone(), row)).gather();
-    let options = options_of_file(args.source_config.as_deref(), TIMEOUT.into())?;
-    let mut source = Side::connect("the source", &mirror.source, options)?;
-    super::verify::check_source(source.reader.leaders(), &mirror)?;
-    let here = Side::connect("this cluster", &common.bootstrap_server, common.options(TIMEOUT)?)?;
-    let mut rollback = Rollback { here, source, mirrored, is_dry_run: args.dry_run.is_on };
-
-    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    let mut groups: BTreeMap<String, Offsets> = args.groups.iter().map(|id| (id.clone(), Offsets::new())).gather();
-    let again = |why: Error| why.reworded(|why| format!("{why}. The command can be repeated."));
-    for (at, mut task) in rollback.plan(args)? {
-        let count =
-            rollback.carry_out(&at, &mut task).map_err(|why| again(why.about(format_args!("{}-{}", at.0, at.1))))?;
-        if task.is_copied {
-            *counts.entry(at.0.clone()).or_default() += count;
-        }
-        for (group, next) in task.positions {
-            groups.entry(group).or_default().insert(at.clone(), next);
-        }
-    }
-    let verb = if rollback.is_dry_run { "Would copy" } else { "Copied" };
-    let copied = |(topic, count): (&String, &usize)| format!("{verb} {} of topic {topic}.", counted(count, "record"));
-    let mut lines = Vec::from_iter(counts.iter().map(copied));
-    for (group, offsets) in &groups {
-        let line =
-            rollback.set_offsets(group, offsets).map_err(|why| again(why.about(format_args!("group {group}"))))?;
-        lines.push(line);
-    }
-    Ok(output::messages(&lines, common.json))
 }

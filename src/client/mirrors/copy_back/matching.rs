@@ -7,7 +7,7 @@
 //! ```
 //! Only `d` is missing. A group at 101 continues at 101. One at 103 or later continues at 102, because it has not read `x`.
 
-use coreline_client::fetched_records::Record;
+use crate::fetched_records::Record;
 use coreline_formats::cold::Gather;
 use ring::digest::{Context, SHA256};
 use std::collections::BTreeMap;
