@@ -8,6 +8,7 @@ use coreline_cluster::controller::ClusterImage;
 use coreline_cluster::controller::mirrors::schemas::local_logs;
 use coreline_formats::log::schema_ids::is_registry_topic;
 use coreline_formats::log::synthetic_batches::{ENDED, end_markers};
+use coreline_jobs::Rounds;
 use coreline_store::{AppendError, MirroredBatches};
 use futures_util::stream::{self, StreamExt};
 use std::rc::Rc;
@@ -19,6 +20,7 @@ const RETRY: Duration = Duration::from_millis(100);
 
 impl Running {
     pub(super) async fn keep_sealing(self: Rc<Self>) {
+        let rounds = Rounds::every(&self.shard.runtime, RETRY);
         loop {
             let has_work = self.has_work.notified();
             let waiting = self.select(|partition| partition.awaits(Duty::Seal));
@@ -35,7 +37,7 @@ impl Running {
                 }
             };
             stream::iter(waiting).for_each_concurrent(AT_ONCE, one).await;
-            self.shard.runtime.sleep(RETRY).await;
+            rounds.pause().await;
         }
     }
 

@@ -5,7 +5,7 @@ use super::mirror_on_shard::Running;
 use super::partition::{Duty, Partition};
 use coreline_cluster::controller::mirrors::TopicState;
 use coreline_io::Monotonic;
-use coreline_jobs::{Job, Kind};
+use coreline_jobs::{Kind, Obstacle, Rounds};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -22,8 +22,9 @@ impl Running {
     pub(super) async fn keep_reporting(self: Rc<Self>) {
         let job = self.shard.jobs.track(Kind::Mirror, format!("the records of {}", self.name));
         let mut oldest = Monotonic::default();
+        let mut rounds = Rounds::every(&self.shard.runtime, INTERVAL);
         loop {
-            self.shard.runtime.sleep(INTERVAL).await;
+            rounds.pause().await;
             let (now, mut has_backlog) = (self.shard.runtime.now(), false);
             let mut worst: Option<(Monotonic, Rc<Partition>)> = None;
             for partition in self.select(|partition| !matches!(partition.duty.get(), Duty::Pause | Duty::None)) {
@@ -49,33 +50,39 @@ impl Running {
                     if std::mem::replace(&mut oldest, since) < since {
                         job.advanced();
                     }
-                    self.report(&job, &partition);
+                    rounds.report(&job, self.note_obstacle(&partition));
                 }
-                None => job.idle(),
+                None => rounds.report(&job, None),
             }
         }
     }
 
-    fn report(&self, job: &Job, partition: &Partition) {
+    /// Returns why a partition does not advance. If it should be copying, `describe` shows that, too.
+    fn note_obstacle(&self, partition: &Partition) -> Option<Obstacle> {
         let ((topic, index), name) = (&partition.key, &self.name);
         let state = self.shard.controller.look(|image| Some(image.mirrors.topic(partition.id.topic)?.state.clone()));
-        match state {
-            Some(TopicState::Stopped(why)) => job.blocked(
+        let obstacle = match state? {
+            TopicState::Stopped(why) => Obstacle::lasting(
                 format!("topic {topic} has stopped: {why}"),
-                format!("resume the mirror, delete the topic here, or run `coreline mirror promote {name} --force --topic {topic}`"),
+                format!(
+                    "resume the mirror, delete the topic here, or run `coreline mirror promote {name} --force --topic {topic}`"
+                ),
             ),
-            Some(TopicState::Promoting) => job.waits_for(
+            TopicState::Promoting => Obstacle::passing(
                 format!("the promotion of {topic} is not complete"),
                 format!("run `coreline mirror promote {name}` again"),
             ),
-            Some(TopicState::Rewinding) => job.waits_for(format!("the reversal of {topic} is not complete"), see_describe(name)),
-            Some(TopicState::Mirroring) => {
+            TopicState::Rewinding => {
+                Obstacle::passing(format!("the reversal of {topic} is not complete"), see_describe(name))
+            }
+            TopicState::Mirroring => {
                 let why = partition.obstacle().unwrap_or_else(|| "the source has not sent its records".to_owned());
                 let why = format!("{topic}-{index} does not advance: {why}");
-                job.waits_for(&why, see_describe(name));
-                self.note_problem(why);
+                self.note_problem(why.clone());
+                Obstacle::passing(why, see_describe(name))
             }
-            Some(TopicState::Promoted) | None => job.idle(),
-        }
+            TopicState::Promoted => return None,
+        };
+        Some(obstacle)
     }
 }

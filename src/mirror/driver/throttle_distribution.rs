@@ -9,14 +9,16 @@ use crate::fetch_size_and_throttle::shares;
 use coreline_cluster::controller::mirrors::LinkState;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::protocol::mirror::{Action, AlterMirrorRequest};
+use coreline_jobs::Rounds;
 use coreline_shards::ShardId;
 use futures_util::future::join_all;
 use std::rc::Rc;
 
 impl Mirrors {
     pub(super) async fn keep_sharing(self: Rc<Self>, running: Rc<Running>) {
+        let rounds = Rounds::every(&self.shard.runtime, INTERVAL);
         loop {
-            self.shard.runtime.sleep(INTERVAL).await;
+            rounds.pause().await;
             let link = self.shard.controller.look(|image| image.mirrors.links.get(&running.name).cloned());
             let Some(link) = link.filter(|link| link.throttle > 0 && link.state == LinkState::Active) else { continue };
             let shares = self.demands_of_cluster(&running.name).await.map(|demands| shares(link.throttle, &demands));

@@ -22,7 +22,7 @@ use coreline_formats::cold::Gather;
 use coreline_formats::log::local_schema_logs::is_local_log;
 use coreline_formats::log::schema_ids::{TOPIC, is_registry_topic};
 use coreline_formats::{Error, failure};
-use coreline_jobs::{Job, Kind};
+use coreline_jobs::{Job, Kind, Obstacle, Rounds};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -87,8 +87,9 @@ impl Mirrors {
     pub(super) async fn keep_following(self: Rc<Self>, running: Rc<Running>) {
         let mut surveyor = Surveyor::default();
         let job = self.shard.jobs.track(Kind::Mirror, format!("the topics, ACLs and quotas of {}", running.name));
+        let mut rounds = Rounds::every(&self.shard.runtime, INTERVAL);
         for round in 0..usize::MAX {
-            self.shard.runtime.sleep(INTERVAL).await;
+            rounds.pause().await;
             let image = self.shard.image();
             let is_runner = runner(&image) == Some(self.shard.node_id());
             let link = image
@@ -111,7 +112,7 @@ impl Mirrors {
                     self.follow_round((&running, &job), &link, &mut surveyor, round % FULL_ROUND_EVERY == 0).await;
                 if let Err(why) = followed {
                     if is_active {
-                        job.waits_for(&why, see_describe(&running.name));
+                        rounds.report(&job, Some(Obstacle::passing(&why, see_describe(&running.name))));
                     }
                     running.note_problem(why.into_message());
                 }
