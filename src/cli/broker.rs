@@ -6,9 +6,8 @@ use crate::balance::output::{Report, Status};
 use crate::balance::{TIMEOUT, TaskArgs, WINDOW, connect};
 use crate::dry_run::DryRun;
 use crate::quorum::refuse_two_voters;
-use crate::table::joined;
 use coreline_client::balance::{Balancer, moves_in_words};
-use coreline_client::in_words::{counted, not_found};
+use coreline_client::in_words::{counted, unknown_broker};
 use coreline_client::quorum::Quorum;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::balance::{Action, BrokerRow, DescribeBalanceResponse, Scope};
@@ -133,11 +132,7 @@ pub(crate) fn run(args: &BrokerArgs) -> Result<String, Error> {
 fn alter(balancer: &mut Balancer, action: Action, node: i32, validate_only: bool) -> Result<bool, Error> {
     balancer.alter(action, node, validate_only).map_err(|why| match current(balancer) {
         Ok(state) if why.has_code(ErrorCode::BrokerIdNotRegistered) => {
-            failure!(
-                "{}: the cluster has {}",
-                not_found("broker", node),
-                joined(state.brokers.iter().map(|broker| broker.id), ", ")
-            )
+            unknown_broker(node, state.brokers.iter().map(|broker| broker.id)).into()
         }
         _ => why,
     })

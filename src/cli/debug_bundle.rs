@@ -16,8 +16,6 @@ use coreline_client::{Admin, ClusterAccess, error_reason};
 use coreline_config::Source;
 use coreline_connection::{Client, ConnectOptions};
 use coreline_formats::cold::Gather;
-use coreline_formats::protocol::describe_diagnostics::DescribeDiagnosticsRequest;
-use coreline_formats::protocol::describe_latency::DescribeLatencyRequest;
 use coreline_formats::{Error, failure};
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -193,7 +191,7 @@ fn collect_cluster(
 
 /// Returns the replicas of all topics, and the settings that were made on them.
 fn topics(access: &ClusterAccess) -> Result<Value, Error> {
-    let mut client = Client::connect(&access.servers, &access.options)?;
+    let mut client = access.connect()?;
     let mut all = Map::new();
     for (name, topic) in client.metadata(None)?.topics {
         all.insert(name, json!({ "leaders": topic.leaders, "replicas": topic.replicas, "in_sync": topic.in_sync }));
@@ -212,7 +210,7 @@ fn topics(access: &ClusterAccess) -> Result<Value, Error> {
 
 fn collect_node(node: &mut NodeClient, is_broker: bool) -> Result<Bundle, Error> {
     let mut bundle = Bundle::default();
-    match node.call(&DescribeDiagnosticsRequest) {
+    match node.ask(|admin| admin.describe_diagnostics()) {
         Ok(response) if response.error_code == 0 => (bundle.files, bundle.missing) = (response.files, response.errors),
         Ok(response) => {
             let why = "the Alter and DescribeConfigs permissions on the cluster are required";
@@ -225,7 +223,7 @@ fn collect_node(node: &mut NodeClient, is_broker: bool) -> Result<Bundle, Error>
         Err(why) => return Err(why),
     }
     if is_broker {
-        let latencies = node.call(&DescribeLatencyRequest { since_start: false, by_shard: true, slowest: SLOWEST });
+        let latencies = node.ask(|admin| admin.describe_latency(false, true, SLOWEST));
         bundle.add_json("latency.json", latencies.map(|found| latency::to_json(&found)));
     }
     Ok(bundle)

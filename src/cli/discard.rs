@@ -3,11 +3,10 @@
 use super::CommonArgs;
 use super::table::lines;
 use crate::dry_run::DryRun;
-use coreline_client::each_node::on_each;
+use coreline_client::each_node::{NodeClient, on_each};
 use coreline_client::error_reason;
 use coreline_client::in_words::printable;
 use coreline_client::topic_use::active_brokers;
-use coreline_formats::protocol::discard_unreadable::DiscardUnreadableRequest;
 use coreline_formats::{Error, failure};
 use serde_json::json;
 use std::time::Duration;
@@ -24,9 +23,11 @@ pub(crate) struct DiscardArgs {
 
 /// Runs the command. Returns its output.
 pub(crate) fn run(common: &CommonArgs, args: &DiscardArgs, of_transactions: bool) -> Result<String, Error> {
-    let request = DiscardUnreadableRequest { of_transactions, id: args.id.clone(), validate_only: args.dry_run.is_on };
+    let discard = |broker: &mut NodeClient| {
+        broker.ask(|admin| admin.discard_unreadable(of_transactions, args.id.clone(), args.dry_run.mode()))
+    };
     let (mut brokers, mut records, mut failures) = (active_brokers(&common.access(TIMEOUT)?)?, Vec::new(), Vec::new());
-    for response in on_each(&mut brokers, |broker| broker.call(&request)) {
+    for response in on_each(&mut brokers, discard) {
         match response {
             Ok(response) => {
                 failures.extend((response.error_code != 0).then(|| error_reason(response.error_code, None)));

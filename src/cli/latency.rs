@@ -5,13 +5,11 @@ use super::CommonArgs;
 use super::table::{Layout, fixed};
 use super::terminal;
 use crate::units::duration;
-use coreline_client::call_coreline;
 use coreline_client::in_words::{counted, time};
 use coreline_client::slow_requests::{Bar, api_name, reasons, stage_name, title, total, waterfall};
+use coreline_client::{Admin, failed_or_not_coreline};
 use coreline_connection::Client;
-use coreline_formats::protocol::describe_latency::{
-    DescribeLatencyRequest, DescribeLatencyResponse, FlushRow, LatencyRow, SlowRow,
-};
+use coreline_formats::protocol::describe_latency::{DescribeLatencyResponse, FlushRow, LatencyRow, SlowRow};
 use coreline_formats::{Error, failure};
 use serde_json::{Value, json};
 use std::fmt::Write as _;
@@ -65,9 +63,8 @@ pub(crate) fn run(args: &LatencyArgs) -> Result<String, Error> {
 }
 
 fn fetch_latencies(client: &mut Client, args: &LatencyArgs) -> Result<DescribeLatencyResponse, Error> {
-    let LatencyArgs { since_start, by_shard, slowest, .. } = *args;
-    let request = DescribeLatencyRequest { since_start, by_shard, slowest: i32::from(slowest) };
-    match call_coreline(client, &request)? {
+    let response = Admin::new(client).describe_latency(args.since_start, args.by_shard, i32::from(args.slowest));
+    match response.map_err(failed_or_not_coreline)? {
         DescribeLatencyResponse { shards: 0, .. } => Err(failure!(
             "{}: cluster authorization failed: the Describe permission on the cluster is required",
             client.address()

@@ -3,9 +3,9 @@
 use super::CommonArgs;
 use crate::dry_run::{DryRun, check_not_internal};
 use coreline_client::in_words::{not_found, not_hosted};
-use coreline_client::{call_coreline, check_with_reason};
+use coreline_client::{Admin, check_with_reason};
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::protocol::move_partition::{MovePartitionRequest, MovePartitionResponse};
+use coreline_formats::protocol::move_partition::MovePartitionResponse;
 use coreline_formats::{Error, failure};
 use serde_json::json;
 use std::fmt::Write as _;
@@ -55,24 +55,18 @@ enum Action {
 /// # Errors
 /// Returns a message for the user if the broker cannot be reached or returns an error.
 pub(crate) fn run(args: &PartitionArgs) -> Result<String, Error> {
-    let request = match &args.action {
-        Action::Describe { topic, partition } => {
-            MovePartitionRequest { topic: topic.clone(), partition: partition.unwrap_or(-1), to_core: -1 }
-        }
+    let (topic, partition, to_core) = match &args.action {
+        Action::Describe { topic, partition } => (topic.as_deref(), *partition, None),
         Action::Move { topic, partition, to_core, dry_run } => {
-            let to_core = if dry_run.is_on { -1 } else { i32::from(*to_core) };
-            MovePartitionRequest { topic: Some(topic.clone()), partition: *partition, to_core }
+            (Some(topic.as_str()), Some(*partition), (!dry_run.is_on).then_some(*to_core))
         }
     };
-    let mut client = args.common.connect(TIMEOUT)?;
-    let mut found = call_coreline(&mut client, &request)?;
+    let mut found = Admin::new(&mut args.common.connect(TIMEOUT)?).move_partition(topic, partition, to_core)?;
     if found.error_code == ErrorCode::UnknownTopicOrPartition.code() {
-        let MovePartitionRequest { topic, partition, .. } = request;
         let topic = topic.unwrap_or_default();
-        return Err(if partition < 0 {
-            not_hosted("topic", topic).into()
-        } else {
-            not_hosted("partition", format!("{topic}-{partition}")).into()
+        return Err(match partition {
+            None => not_hosted("topic", topic).into(),
+            Some(partition) => not_hosted("partition", format!("{topic}-{partition}")).into(),
         });
     }
     // Also a refusal has the number of cores, unless a permission is missing.

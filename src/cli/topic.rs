@@ -152,7 +152,7 @@ enum Action {
 /// Returns a message for the user if an argument is invalid, or if the broker cannot be reached or returns an error.
 pub(crate) fn run(args: &TopicArgs) -> Result<String, Error> {
     let access = args.common.access(TIMEOUT)?;
-    let mut client = Client::connect(&access.servers, &access.options)?;
+    let mut client = access.connect()?;
     match &args.action {
         Action::Create { names, partitions, replication_factor, config, like, if_not_exists, dry_run } => {
             let (shape, inherited) =

@@ -11,7 +11,6 @@ use coreline_client::quorum::Quorum;
 use coreline_client::users::{Credentials, PASSWORD_BYTES_MAX, chosen};
 use coreline_client::{Admin, check_code};
 use coreline_connection::Client;
-use coreline_formats::protocol::close_connections::{self, CloseConnectionsRequest};
 use coreline_formats::text::decode;
 use coreline_formats::{Error, failure};
 use coreline_security::Secret;
@@ -149,7 +148,6 @@ pub(crate) fn run(args: &UserArgs) -> Result<String, Error> {
 fn disconnect(common: &CommonArgs, client: &mut Client, args: &DisconnectArgs) -> Result<String, Error> {
     const ADVICE: &str = "give the settings of the controller listener in --controller-config, or add --brokers-only";
     let (name, dry_run) = (args.name.strip_prefix("User:").unwrap_or(&args.name), args.dry_run);
-    let request = CloseConnectionsRequest::new(&format!("User:{name}"), dry_run.is_on);
     let access = common.access(TIMEOUT)?;
     let mut nodes = brokers(&access, &[])?;
     let (broker_count, mut failures) = (nodes.len(), Vec::new());
@@ -162,7 +160,7 @@ fn disconnect(common: &CommonArgs, client: &mut Client, args: &DisconnectArgs) -
         }
     }
     let results = on_each(&mut nodes, |node| {
-        let response = node.client()?.call_version(&request, close_connections::VERSION);
+        let response = Admin::new(node.client()?).close_connections(name, dry_run.mode());
         let response = response.map_err(|why| failure!("{why} (it may run an older version)"))?;
         check_code(response.error_code, None).map(|()| response.connections)
     });

@@ -1,4 +1,4 @@
-//! The one place that builds the administrative requests of Kafka's protocol. Commands, the `kafka-*` tools and the console
+//! The one place that builds the administrative requests, Kafka's and Coreline's. Commands, the `kafka-*` tools and the console
 //! parse their input, call [`Admin`], and print the result. Its methods are in the module of their subject:
 //!
 //! | module | requests |
@@ -14,9 +14,12 @@
 //! | `acls`, `quotas`, `users`, `tokens` | those for ACLs, client quotas, SCRAM credentials and delegation tokens |
 //! | `quorum` | AddRaftVoter, RemoveRaftVoter |
 //! | `roles` | DescribeRoles, AlterRoles |
+//! | `trash` | ManageTrash |
+//! | `inspection` | those with which a node tells about itself, such as DescribeHealth and DescribeLatency |
+//! | `broker_tasks` | CompactTopic, Scrub, MovePartition, DiscardUnreadable, CloseConnections, SelfTest |
 //!
 //! Requests about groups and transactions must find their coordinator first: see `groups` and `transactions`.
-//! Most of Coreline's own requests are plain structs that need no builder: `call_coreline` and `each_node` send them.
+//! Those of `balance`, `last_backup`, `group_lag` and `topic_use` go to the brokers that these modules choose.
 
 use coreline_connection::Client;
 

@@ -3,7 +3,7 @@
 use super::each_node::NodeClient;
 use super::in_words::{bytes, counted};
 use super::{Admin, ClusterAccess, check_coreline};
-use coreline_connection::{Client, host_port};
+use coreline_connection::host_port;
 use coreline_formats::Error;
 use coreline_formats::cold::Order;
 use coreline_formats::protocol::balance::{
@@ -23,7 +23,7 @@ impl Balancer {
     /// Finds the brokers. The one that runs the balancer is asked if possible, because it
     /// knows which partitions have just moved.
     pub fn connect(access: &ClusterAccess) -> Result<Self, Error> {
-        let mut all = Admin::new(&mut Client::connect(&access.servers, &access.options)?).describe_brokers()?.brokers;
+        let mut all = Admin::new(&mut access.connect()?).describe_brokers()?.brokers;
         all.order_by_key(|broker| (broker.is_fenced, broker.broker_id.0));
         let nodes =
             all.iter().map(|b| NodeClient::new(b.broker_id.0, host_port(&b.host, b.port), access.options.clone()));

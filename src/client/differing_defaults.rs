@@ -2,6 +2,7 @@
 //! difference in security or backups makes a cluster unhealthy: every rolling change of a setting has one, and waits for a
 //! healthy cluster between its steps.
 
+use super::Admin;
 use super::each_node::{NodeClient, on_each};
 use super::in_words::printable;
 use super::status::Broker;
@@ -34,8 +35,8 @@ impl DifferingDefaults {
         let mut nodes: Vec<_> =
             serving.map(|broker| NodeClient::new(broker.id, broker.address.clone(), options.clone())).collect();
         let responses = on_each(&mut nodes, |node| {
-            let request = BrokerDefaults::request(node.id);
-            BrokerDefaults::from_response(&node.client()?.call(&request)?)
+            let id = node.id;
+            Admin::new(node.client()?).broker_defaults(id)
         });
         // One broker differs from no other, so its refusal hides no difference.
         let told = nodes.iter().map(|node| node.id).zip(responses).filter(|(_, told)| nodes.len() > 1 || told.is_ok());

@@ -1,10 +1,10 @@
 //! Asks several nodes at the same time, with requests that older versions of Coreline do not know.
 
+use super::in_words::unknown_broker;
 use super::{Admin, ClusterAccess};
-use coreline_connection::{Client, ClientError, ConnectOptions, host_port};
+use coreline_connection::{Client, ClientError, ClientResult, ConnectOptions, host_port};
 use coreline_formats::cold::Order;
-use coreline_formats::protocol::describe_health::{DescribeHealthRequest, ProblemRow, WARNING};
-use coreline_formats::protocol::describe_node::DescribeNodeRequest;
+use coreline_formats::protocol::describe_health::{ProblemRow, WARNING};
 use coreline_formats::{Error, failure};
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::protocol::Request;
@@ -33,15 +33,15 @@ impl NodeClient {
         Ok(self.client.insert(client))
     }
 
-    /// Sends a request of Coreline's own. After an error, the next call connects again.
-    pub fn call<Q: Request>(&mut self, request: &Q) -> Result<Q::Response, Error> {
-        self.call_version(request, 0)
+    /// As [`Self::ask`], for a request that the caller has built.
+    pub(crate) fn call<Q: Request>(&mut self, request: &Q) -> Result<Q::Response, Error> {
+        self.ask(|admin| admin.client.call_version(request, 0))
     }
 
-    /// As [`Self::call`], in a later version.
-    pub fn call_version<Q: Request>(&mut self, request: &Q, version: i16) -> Result<Q::Response, Error> {
+    /// Sends a request of Coreline's own. After an error, the next call connects again.
+    pub fn ask<T>(&mut self, request: impl FnOnce(&mut Admin<'_>) -> ClientResult<T>) -> Result<T, Error> {
         let is_new = self.client.is_none();
-        let result = self.client()?.call_version(request, version);
+        let result = request(&mut Admin::new(self.client()?));
         result.map_err(|error| {
             self.client = None;
             let ClientError::Io { cause, .. } = error else { return Error::from(error) };
@@ -62,7 +62,7 @@ impl NodeClient {
     /// Explains why a node has closed a new connection: that is how Kafka's protocol refuses an unknown API.
     fn explain_closed(&self) -> Error {
         let described = Client::connect(&self.address, &self.options)
-            .and_then(|mut client| client.call_version(&DescribeNodeRequest, 0));
+            .and_then(|mut client| Admin::new(&mut client).describe_node());
         let address = &self.address;
         match described {
             Ok(node) => {
@@ -81,7 +81,7 @@ impl NodeClient {
 /// Returns the brokers of a cluster in the order of their ids, including the fenced ones; only those in `only` unless that
 /// is empty.
 pub fn brokers(access: &ClusterAccess, only: &[i32]) -> Result<Vec<NodeClient>, Error> {
-    let all = Admin::new(&mut Client::connect(&access.servers, &access.options)?).describe_brokers()?.brokers;
+    let all = Admin::new(&mut access.connect()?).describe_brokers()?.brokers;
     let node = |broker: &DescribeClusterBroker| NodeClient {
         is_fenced: broker.is_fenced,
         ..NodeClient::new(broker.broker_id.0, host_port(&broker.host, broker.port), access.options.clone())
@@ -89,12 +89,7 @@ pub fn brokers(access: &ClusterAccess, only: &[i32]) -> Result<Vec<NodeClient>, 
     let mut nodes: Vec<NodeClient> = all.iter().filter(|broker| !is_core(broker, &all)).map(node).collect();
     nodes.order_by_key(|node| node.id);
     if let Some(unknown) = only.iter().find(|id| nodes.iter().all(|node| node.id != **id)) {
-        let known: Vec<String> = nodes.iter().map(|node| node.id.to_string()).collect();
-        return Err(failure!(
-            "{}: the cluster has {}",
-            super::in_words::not_found("broker", unknown),
-            known.join(", ")
-        ));
+        return Err(unknown_broker(*unknown, nodes.iter().map(|node| node.id)).into());
     }
     nodes.retain(|node| only.is_empty() || only.contains(&node.id));
     Ok(nodes)
@@ -129,9 +124,7 @@ pub fn on_each<T: Send>(
 
 pub(crate) fn describe_health(address: &str, options: &ConnectOptions) -> Vec<ProblemRow> {
     // On a connection of its own, because Kafka closes it.
-    let response =
-        Client::connect(address, options).ok().and_then(|mut it| it.call_version(&DescribeHealthRequest, 1).ok());
-    response.unwrap_or_default().problems
+    Client::connect(address, options).and_then(|mut it| Admin::new(&mut it).describe_health(true)).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -139,7 +132,7 @@ mod tests {
     use super::*;
     use crate::str_bytes;
     use coreline_connection::read_frame;
-    use coreline_formats::protocol::describe_traffic::DescribeTrafficRequest;
+    use coreline_formats::protocol::describe_node::DescribeNodeRequest;
     use std::io::Write;
     use std::net::TcpListener;
     use std::time::Duration;
@@ -173,7 +166,7 @@ mod tests {
             }
         });
         let mut node = NodeClient::new(1, address, Duration::from_secs(60).into());
-        let why = node.call(&DescribeTrafficRequest::default()).expect_err("it is not supported");
+        let why = node.ask(|admin| admin.describe_traffic(false)).expect_err("it is not supported");
         assert!(why.message().ends_with("Coreline 0.2.0 that does not support this request: upgrade it"), "{why}");
         broker.join().expect("no panic");
     }

@@ -16,7 +16,7 @@ pub type GroupLags = BTreeMap<String, Vec<Lag>>;
 
 /// Sends a request about the use of topics.
 pub(crate) fn ask(node: &mut NodeClient, request: &UsageRequest) -> Result<UsageResponse, Error> {
-    let response = node.call_version(request, VERSION)?;
+    let response = node.ask(|admin| admin.client.call_version(request, VERSION))?;
     check_with_reason(response.error_code, None).map(|()| response)
 }
 
@@ -27,7 +27,7 @@ pub fn of_all_groups(brokers: &mut [NodeClient], topics: &[String]) -> (GroupLag
         let mut request = UsageRequest { operation: GROUPS, topics: named.clone(), ..UsageRequest::default() };
         let (mut lags, mut failure) = (Vec::<Lag>::new(), None);
         loop {
-            let response = node.call_version(&request, VERSION)?;
+            let response = node.ask(|admin| admin.client.call_version(&request, VERSION))?;
             // The other groups come with the error of one coordinator.
             failure = failure.or((response.error_code != 0).then(|| error_reason(response.error_code, None)));
             (request.core, request.group) = (response.next_core, response.lags.last().map(|lag| lag.group.clone()));

@@ -5,7 +5,7 @@
 use super::groups::share::SHARE;
 use super::groups::{Description, Groups};
 use super::{Admin, ClusterAccess};
-use coreline_connection::{Client, retry};
+use coreline_connection::retry;
 use coreline_formats::Error;
 use coreline_security::acl_binding::Operation;
 use std::time::{Duration, Instant};
@@ -34,7 +34,7 @@ fn hides_subscriptions(group: &Description) -> bool {
 
 /// Returns a sentence for each group with members that subscribes to one of the topics, or may.
 fn subscribers(access: &ClusterAccess, topics: &[&str]) -> Result<Vec<String>, Error> {
-    let allowed = Admin::new(&mut Client::connect(&access.servers, &access.options)?).allowed_on_cluster()?;
+    let allowed = Admin::new(&mut access.connect()?).allowed_on_cluster()?;
     if !allowed.includes(Operation::Describe) {
         return Err("to list all of them, you need DESCRIBE on the cluster".into());
     }

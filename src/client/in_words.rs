@@ -75,6 +75,12 @@ pub fn not_found(kind: &str, name: impl Display) -> String {
     format!("{kind} \"{}\" does not exist", printable(&name.to_string()))
 }
 
+/// Says that a broker does not exist, and which do.
+pub fn unknown_broker(id: i32, known: impl Iterator<Item = i32>) -> String {
+    let known: Vec<String> = known.map(|id| id.to_string()).collect();
+    format!("{}: the cluster has {}", not_found("broker", id), known.join(", "))
+}
+
 /// As [`not_found`], for a topic or a partition. Scripts look for Kafka's name of this error.
 pub fn not_hosted(kind: &str, name: impl Display) -> String {
     format!("{} ({})", not_found(kind, name), ErrorCode::UnknownTopicOrPartition.name())

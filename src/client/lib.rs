@@ -5,6 +5,7 @@
 //! | --- | --- |
 //! | `admin` | [`Admin`], which builds the administrative requests |
 //! | `nodes` | list and unregister the nodes of a cluster |
+//! | `inspection`, `broker_tasks` | ask one node about itself; give it a task |
 //! | `features`, `release_versions` | describe and change feature levels; the levels of Kafka's releases |
 //! | `log_dirs`, `broker_disks` | describe log directories and move replicas between them; the disks of one broker |
 //! | `coordinators` | find and call the coordinators of groups or transactions |
@@ -57,6 +58,7 @@ pub mod advice;
 pub mod audit;
 pub mod balance;
 pub mod broker_disks;
+mod broker_tasks;
 mod broker_threads;
 mod coordinators;
 pub mod core_advice;
@@ -72,6 +74,7 @@ pub mod group_reader;
 pub mod groups;
 pub mod groups_blocking_undelete;
 pub mod in_words;
+mod inspection;
 pub mod last_backup;
 pub mod leaders;
 pub mod log_dirs;
@@ -115,9 +118,8 @@ pub use coordinators::Silent;
 
 pub use coreline_connection::topic_name;
 
-use coreline_connection::{Client, ConnectOptions};
+use coreline_connection::{Client, ClientError, ClientResult, ConnectOptions};
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::protocol::describe_node::DescribeNodeRequest;
 use coreline_formats::{Error, failure};
 use kafka_protocol::protocol::{Request, StrBytes};
 use std::collections::{BTreeMap, BTreeSet};
@@ -133,6 +135,13 @@ pub struct ClusterAccess {
     pub servers: String,
     /// The settings of all connections.
     pub options: ConnectOptions,
+}
+
+impl ClusterAccess {
+    /// Connects to the first broker that answers.
+    pub fn connect(&self) -> ClientResult<Client> {
+        Client::connect(&self.servers, &self.options)
+    }
 }
 
 /// Failures that last shorter than this are not reported: a coordinator that is being chosen, for example.
@@ -195,18 +204,20 @@ fn check_coreline(code: i16, message: Option<&str>) -> Result<(), Error> {
 
 /// Sends a request that only Coreline knows.
 pub fn call_coreline<Q: Request>(client: &mut Client, request: &Q) -> Result<Q::Response, Error> {
-    client.call_version(request, 0).map_err(|e| {
-        // Kafka closes the connection at an unknown API, which looks the same as a failure. The error is not transient,
-        // because the request may not be safe to repeat.
-        failure!(
-            "{e} (either the broker has failed, and may have carried out a part of the request, or it is not Coreline)"
-        )
-    })
+    client.call_version(request, 0).map_err(failed_or_not_coreline)
+}
+
+/// Explains the failure of such a request. Kafka closes the connection at an unknown API, which looks the same as a failure.
+/// The error is not transient, because the request may not be safe to repeat.
+pub fn failed_or_not_coreline(e: ClientError) -> Error {
+    failure!(
+        "{e} (either the broker has failed, and may have carried out a part of the request, or it is not Coreline)"
+    )
 }
 
 /// Returns false for Kafka, which closes the connection at an unknown API.
 pub fn is_coreline(mut client: Client) -> Result<bool, Error> {
-    match client.call_version(&DescribeNodeRequest, 0) {
+    match Admin::new(&mut client).describe_node() {
         Err(error) if !error.is_disconnect() => Err(error.into()),
         response => Ok(response.is_ok()),
     }

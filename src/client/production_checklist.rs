@@ -153,7 +153,7 @@ impl Facts {
     }
 
     fn gather_topics(&mut self, access: &ClusterAccess) -> Result<(), Error> {
-        let mut client = Client::connect(&access.servers, &access.options)?;
+        let mut client = access.connect()?;
         let topics = client.metadata(None)?.topics;
         let few = topics.iter().filter(|(_, topic)| topic.replicas.iter().any(|replicas| replicas.len() < COPIES));
         self.few_replicas = few.map(|(name, _)| name.clone()).collect();

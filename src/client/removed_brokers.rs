@@ -1,9 +1,9 @@
 //! Explains why partitions have no leader after their brokers were removed from the cluster: to wait does not help
 //! then.
 
+use super::Admin;
 use coreline_connection::Client;
 use coreline_formats::cold::Gather;
-use coreline_formats::protocol::describe_node::DescribeNodeRequest;
 use std::collections::BTreeSet;
 
 /// How to go on without the records of one partition. The other partitions of its topic keep theirs.
@@ -18,7 +18,7 @@ impl RemovedBrokers {
     /// Asks a broker. This must be the last request of a connection: brokers that are not Coreline's close it, and tell
     /// nothing.
     pub fn ask(client: &mut Client) -> Self {
-        let answer = client.call_version(&DescribeNodeRequest, 0);
+        let answer = Admin::new(client).describe_node();
         Self(answer.map(|answer| answer.removed_brokers.into_iter().gather()).unwrap_or_default())
     }
 

@@ -2,6 +2,7 @@
 
 use super::topic_changes::{Mode, check};
 use super::{Admin, check_code, str_bytes};
+use coreline_config::shared_defaults::BrokerDefaults;
 use coreline_config::{Source, in_effect, resource_type};
 use coreline_connection::ClientResult;
 use coreline_formats::Error;
@@ -78,6 +79,11 @@ impl Admin<'_> {
             .with_include_synonyms(extra == Extra::Synonyms)
             .with_include_documentation(extra == Extra::Documentation);
         Ok(self.client.call(&request)?.results)
+    }
+
+    /// Asks for the settings that all brokers should share. A broker with another id refuses.
+    pub fn broker_defaults(&mut self, id: i32) -> Result<BrokerDefaults, Error> {
+        BrokerDefaults::from_response(&self.client.call(&BrokerDefaults::request(id))?)
     }
 
     /// Describes all settings of one resource, with their synonyms. The caller checks the error code.

@@ -20,8 +20,6 @@ use coreline_config::Endpoint;
 use coreline_connection::{Client, ConnectOptions, Node};
 use coreline_formats::cold::Order;
 use coreline_formats::protocol::describe_health::{ProblemRow, SLOW_DISK, STUCK, WARNING};
-use coreline_formats::protocol::describe_node::DescribeNodeRequest;
-use coreline_formats::protocol::describe_racks::DescribeRacksRequest;
 use coreline_formats::{Error, failure};
 use kafka_protocol::messages::{DescribeClusterResponse, DescribeQuorumRequest};
 use std::collections::BTreeMap;
@@ -165,7 +163,7 @@ impl Status {
         // The metadata of a broker with a problem may be old.
         let Some(broker) = able.min_by_key(|broker| broker.problem.is_some()) else { return };
         let mut node = NodeClient::new(broker.id, broker.address.clone(), options.clone());
-        let response = node.call(&DescribeRacksRequest { named_max: 0 });
+        let response = node.ask(|admin| admin.describe_racks(0));
         self.has_too_few_racks = response.is_ok_and(|racks| racks.in_too_few_racks.count > 0);
     }
 
@@ -330,7 +328,7 @@ fn broker(node: &Node, options: &ConnectOptions, missing: &MissingReplicas) -> B
     let own_problem = found.problem.take();
     let directories = Admin::new(&mut client).describe_log_dirs(Some(Vec::new()));
     // The last request, because brokers that are not Coreline's close the connection.
-    let described = client.call_version(&DescribeNodeRequest, 0).ok();
+    let described = Admin::new(&mut client).describe_node().ok();
     let (version, io_backend) = described.map(|answer| (answer.version, answer.io_backend)).unzip();
     let found = Broker { version, io_backend, responds: true, ..found };
     match directories {

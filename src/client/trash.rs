@@ -3,26 +3,61 @@
 use super::each_node::on_each;
 use super::in_words::{counted, printable};
 use super::settings::{Extra, Kind};
+use super::topic_changes::Mode;
 use super::topic_use::active_brokers;
 use super::{Admin, ClusterAccess, call_coreline, error_reason};
 use coreline_config::topic_protection_and_trash::TRASH_MS;
-use coreline_connection::Client;
 use coreline_formats::Error;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::encode_id;
-use coreline_formats::protocol::manage_trash::{CHECK_ROOM, LIST, ManageTrashRequest, TrashedTopic};
+use coreline_formats::protocol::manage_trash::{
+    CHECK_ROOM, LIST, ManageTrashRequest, PURGE, REPLACE, TrashedTopic, UNDELETE,
+};
 
-pub fn send(client: &mut Client, request: &ManageTrashRequest) -> Result<Vec<TrashedTopic>, Error> {
-    let response = call_coreline(client, request)?;
-    match response.error_code {
-        0 => Ok(response.topics),
-        code => Err(printable(&error_reason(code, response.error_message.as_deref())).into()),
-    }
+/// Topics that are to come back, all or none.
+#[derive(Clone, Debug, Default)]
+pub struct Undeletion {
+    pub names: Vec<String>,
+    /// Chooses among topics that had the same name.
+    pub id: Option<TopicId>,
+    pub new_name: Option<String>,
+    /// Moves a newer topic with the name to the trash.
+    pub replaces: bool,
+    pub accepts_loss: bool,
+    pub settings: Vec<(String, String)>,
 }
 
-pub fn contents(client: &mut Client) -> Result<Vec<TrashedTopic>, Error> {
-    send(client, &ManageTrashRequest { action: LIST, ..ManageTrashRequest::default() })
+impl Admin<'_> {
+    pub fn list_trash(&mut self) -> Result<Vec<TrashedTopic>, Error> {
+        self.manage_trash(&ManageTrashRequest { action: LIST, ..ManageTrashRequest::default() })
+    }
+
+    pub fn undelete(&mut self, wanted: Undeletion, mode: Mode) -> Result<Vec<TrashedTopic>, Error> {
+        self.manage_trash(&ManageTrashRequest {
+            action: if wanted.replaces { REPLACE } else { UNDELETE },
+            names: wanted.names,
+            id: wanted.id.unwrap_or_default().0,
+            new_name: wanted.new_name.unwrap_or_default(),
+            accept_loss: wanted.accepts_loss,
+            validate_only: mode == Mode::ValidateOnly,
+            settings: wanted.settings,
+        })
+    }
+
+    /// Purges all topics that had these names, or only the one with this id.
+    pub fn purge(&mut self, names: Vec<String>, id: Option<TopicId>, mode: Mode) -> Result<Vec<TrashedTopic>, Error> {
+        let (id, validate_only) = (id.unwrap_or_default().0, mode == Mode::ValidateOnly);
+        self.manage_trash(&ManageTrashRequest { action: PURGE, names, id, validate_only, ..Default::default() })
+    }
+
+    fn manage_trash(&mut self, request: &ManageTrashRequest) -> Result<Vec<TrashedTopic>, Error> {
+        let response = call_coreline(self.client, request)?;
+        match response.error_code {
+            0 => Ok(response.topics),
+            code => Err(printable(&error_reason(code, response.error_message.as_deref())).into()),
+        }
+    }
 }
 
 /// Says why one of these topics might not stay in the trash if it were deleted now. A fenced broker purges nothing.
@@ -45,7 +80,7 @@ pub fn lack_of_room(access: &ClusterAccess, names: &[String]) -> Result<Option<S
 
 /// Returns true if one of these topics has a trash time. `if_hidden` counts for one whose settings the user may not describe.
 fn may_go_to_trash(access: &ClusterAccess, names: &[String], if_hidden: bool) -> Result<bool, Error> {
-    let mut client = Client::connect(&access.servers, &access.options)?;
+    let mut client = access.connect()?;
     let topics = Admin::new(&mut client).describe_configs(Kind::Topic, names, Some(&[TRASH_MS]), Extra::Nothing)?;
     Ok(topics.iter().any(|topic| {
         let is_hidden = topic.error_code == ErrorCode::TopicAuthorizationFailed.code();

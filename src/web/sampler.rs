@@ -5,12 +5,12 @@ use super::answer::Refusal;
 use super::app::{App, Work};
 use super::history::EVERY;
 use coreline_client::groups::{Groups, Lags};
-use coreline_client::now_ms;
+use coreline_client::{Admin, now_ms};
 use coreline_connection::{Client, ClientResult};
 use coreline_formats::Error;
-use coreline_formats::protocol::describe_latency::{DescribeLatencyRequest, DescribeLatencyResponse};
-use coreline_formats::protocol::describe_load::{DescribeLoadRequest, DescribeLoadResponse};
-use coreline_formats::protocol::describe_objective::{DescribeObjectiveRequest, DescribeObjectiveResponse};
+use coreline_formats::protocol::describe_latency::DescribeLatencyResponse;
+use coreline_formats::protocol::describe_load::DescribeLoadResponse;
+use coreline_formats::protocol::describe_objective::DescribeObjectiveResponse;
 use coreline_node::net::on_behalf::Asker;
 use coreline_pacing::backoff::Backoff;
 use futures_util::future::join;
@@ -74,15 +74,15 @@ fn ask_brokers(work: &Work, has_objective: bool) -> Result<Answers, Error> {
     let access = &work.access;
     let ask = |address: &str| -> ClientResult<_> {
         let mut client = Client::connect(address, &access.options)?;
-        let load = client.call_version(&DescribeLoadRequest { with_topics: true }, 0)?;
-        let latencies = DescribeLatencyRequest { since_start: false, by_shard: true, slowest: SLOWEST };
-        let latencies = client.call_version(&latencies, 0)?;
+        let mut admin = Admin::new(&mut client);
+        let load = admin.describe_load()?;
+        let latencies = admin.describe_latency(false, true, SLOWEST)?;
         // Last, because an older broker closes the connection.
-        let objective = has_objective.then(|| client.call_version(&DescribeObjectiveRequest, 0).ok());
+        let objective = has_objective.then(|| admin.describe_objective().ok());
         Ok((load, latencies, objective.flatten()))
     };
     let mut found = Answers::default();
-    for node in Client::connect(&access.servers, &access.options)?.metadata(Some(&[]))?.nodes {
+    for node in access.connect()?.metadata(Some(&[]))?.nodes {
         if !work.may_go_on() {
             break;
         }

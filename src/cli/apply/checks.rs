@@ -6,7 +6,7 @@ use crate::accept_loss_check::{self, Losses};
 use crate::setting::settings_of_a_broker;
 use coreline_client::topic_changes::Mode;
 use coreline_client::users::random_salt;
-use coreline_client::{Admin, call_coreline};
+use coreline_client::{Admin, failed_or_not_coreline};
 use coreline_config::Source;
 use coreline_config::changes_that_delete_records::{Changes, Cut, decides};
 use coreline_connection::{Client, ConnectOptions};
@@ -15,7 +15,6 @@ use coreline_desired_state::plan::{Edits, Plan};
 use coreline_desired_state::state::{File, Item, Problem, State};
 use coreline_formats::Error;
 use coreline_formats::cold::Gather;
-use coreline_formats::protocol::describe_connections::DescribeConnectionsRequest;
 use coreline_security::Principal;
 use coreline_security::acl_binding::Operation;
 use coreline_security::acl_mistakes;
@@ -134,9 +133,8 @@ fn user(cluster: &mut Cluster, named: Option<&Principal>) -> Result<User, Error>
         let client_id = format!("coreline-apply-{}", hex::encode(random_salt()?));
         let options = ConnectOptions { client_id: client_id.clone(), ..cluster.access.options.clone() };
         let mut client = Client::connect(&cluster.access.servers, options)?;
-        if let Some(own) =
-            call_coreline(&mut client, &DescribeConnectionsRequest { filter: client_id })?.connections.first()
-        {
+        let found = Admin::new(&mut client).describe_connections(&client_id).map_err(failed_or_not_coreline)?;
+        if let Some(own) = found.connections.first() {
             user.principal = Principal::parse(&own.principal);
             user.address = own.address.parse().ok().map(|address: SocketAddr| address.ip().to_canonical());
         }

@@ -56,7 +56,7 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) fn connect(access: ClusterAccess) -> Result<Self, Error> {
-        let client = Client::connect(&access.servers, &access.options)?;
+        let client = access.connect()?;
         Ok(Self {
             access,
             client,
@@ -105,7 +105,7 @@ impl Cluster {
         if let Some(known) = self.is_coreline {
             return Ok(known);
         }
-        let client = Client::connect(&self.access.servers, &self.access.options)?;
+        let client = self.access.connect()?;
         Ok(*self.is_coreline.insert(coreline_client::is_coreline(client)?))
     }
 

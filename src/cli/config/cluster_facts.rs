@@ -28,7 +28,6 @@ use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::log::checked_lines::checksum_in_comment;
-use coreline_formats::protocol::describe_node::DescribeNodeRequest;
 use coreline_formats::{Error, failure};
 use coreline_security::{Acl, keyring};
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
@@ -125,7 +124,7 @@ impl ClusterFacts {
     /// # Errors
     /// It does not respond, or withholds something from this user.
     pub(super) fn ask(access: &ClusterAccess, node_id: i32) -> Result<Self, Error> {
-        let mut client = Client::connect(&access.servers, &access.options)?;
+        let mut client = access.connect()?;
         let mut nodes = brokers(access, &[])?;
         let registered: BTreeSet<i32> = nodes.iter().map(|node| node.id).gather();
         nodes.retain(|node| !node.is_fenced);
@@ -237,9 +236,9 @@ struct Told {
 
 impl Told {
     fn ask(node: &mut NodeClient) -> Result<Self, Error> {
-        let (id, version) = (node.id, node.call(&DescribeNodeRequest)?.version);
+        let (id, version) = (node.id, node.ask(|admin| admin.describe_node())?.version);
         let client = node.client()?;
-        let defaults = BrokerDefaults::from_response(&client.call(&BrokerDefaults::request(id))?)?;
+        let defaults = Admin::new(client).broker_defaults(id)?;
         let described = describe(client, Kind::Broker, &[&id.to_string()], None)?;
         // A secret has no value.
         let has = |key: &str| {

@@ -3,7 +3,7 @@
 
 use super::cluster_facts::note_of;
 use crate::table::joined;
-use coreline_config::shared_defaults::BrokerDefaults;
+use coreline_client::Admin;
 use coreline_config::{BrokerConfig, Endpoint, Listener};
 use coreline_connection::{Client, ConnectOptions};
 use coreline_formats::{Error, failure};
@@ -23,9 +23,7 @@ pub(super) fn retention(config: &BrokerConfig, cluster_id: &str, options: &Conne
         if client.metadata(Some(&[]))?.id.as_deref() != Some(cluster_id) {
             return Err(failure!("a node of another cluster listens on {}", client.address()));
         }
-        // A broker with another id refuses this request.
-        let response = client.call(&BrokerDefaults::request(config.node_id))?;
-        note_of(&BrokerDefaults::from_response(&response)?, config.node_id)
+        note_of(&Admin::new(&mut client).broker_defaults(config.node_id)?, config.node_id)
     };
     let mut problems: Vec<Error> = Vec::new();
     for listener in config.listeners.iter().filter(fits) {

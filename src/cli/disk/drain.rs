@@ -12,9 +12,9 @@ use coreline_client::broker_disks::{Disks, Move, Replica};
 use coreline_client::each_node::NodeClient;
 use coreline_client::in_words::{bytes, counted, printable};
 use coreline_client::topic_changes::Mode;
-use coreline_client::{Outage, grouped};
+use coreline_client::{Admin, Outage, grouped};
 use coreline_connection::{Client, ConnectOptions};
-use coreline_formats::protocol::describe_health::{DescribeHealthRequest, STUCK};
+use coreline_formats::protocol::describe_health::STUCK;
 use coreline_formats::{Error, failure};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -234,7 +234,7 @@ impl<'a> Follower<'a> {
 
     /// Prints once what `coreline status` says about moves that do not advance.
     fn explain_stuck_moves(&mut self, client: &mut Client) -> Result<(), Error> {
-        let problems = client.call_version(&DescribeHealthRequest, 0)?.problems;
+        let problems = Admin::new(client).describe_health(false)?;
         for row in problems.into_iter().filter(|row| row.cause.strip_prefix(STUCK) == Some("move")) {
             // Only the time differs from one question to the next.
             if self.explained.insert(row.message.replace(|c: char| c.is_ascii_digit(), "")) {

@@ -10,7 +10,6 @@ use coreline_connection::Client;
 use coreline_formats::Error;
 use coreline_formats::cold::Gather;
 use coreline_formats::ids::BrokerId;
-use coreline_formats::protocol::describe_racks::DescribeRacksRequest;
 use kafka_protocol::messages;
 use kafka_protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponsePartition as Partition;
 use std::collections::BTreeMap;
@@ -48,7 +47,7 @@ impl Minimums {
         let brokers = Admin::new(client).list_brokers()?.into_iter();
         let racks = brokers.filter_map(|broker| Some((BrokerId(broker.node_id.0), broker.rack?.to_string())));
         let racks = racks.filter(|(_, rack)| !rack.is_empty()).gather();
-        let survey = client.call_version(&DescribeRacksRequest { named_max: 0 }, 0)?;
+        let survey = Admin::new(client).describe_racks(0)?;
         // This needs a permission on the cluster, which Kafka's tool does not.
         if let Err(why) = check_code(survey.error_code, None) {
             note(format_args!("WARNING: assuming that {MIN_RACKS} is not lowered: {why}"));

@@ -5,10 +5,10 @@ use crate::dry_run::DryRun;
 use crate::terminal::{self, Progress};
 use coreline_client::in_words::{counted, not_hosted, printable};
 use coreline_client::leaders::Leaders;
-use coreline_client::{check_with_reason, refused_with_reason};
+use coreline_client::{Admin, check_with_reason, refused_with_reason};
 use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::protocol::scrub::{ScrubRequest, ScrubResponse, VERSION};
+use coreline_formats::protocol::scrub::ScrubResponse;
 use coreline_formats::{Error, failure};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,10 +34,9 @@ type Outcome = Result<ScrubResponse, Error>;
 
 pub(super) fn run(args: &ScrubArgs) -> Result<bool, Error> {
     let mut cluster = Leaders::connect(&args.common.bootstrap_server, args.common.options(TIMEOUT)?)?;
-    let mut request = ScrubRequest::new(args.topic.as_deref().unwrap_or_default(), -1, !args.dry_run.is_on);
     let brokers = brokers(&mut cluster, args)?;
-    let mut all: BTreeMap<i32, Outcome> = brokers.into_iter().map(|id| (id, ask(&mut cluster, id, &request))).gather();
-    request.begin = false;
+    let begin = |id| (id, ask(&mut cluster, id, args.topic.as_deref(), !args.dry_run.is_on));
+    let mut all: BTreeMap<i32, Outcome> = brokers.into_iter().map(begin).gather();
     let mut progress = Progress::start();
     while let left @ 1.. = all.values().flatten().map(|state| state.pending).sum::<i64>()
         && !args.dry_run.is_on
@@ -49,7 +48,7 @@ pub(super) fn run(args: &ScrubArgs) -> Result<bool, Error> {
             let is_same = |state: ScrubResponse| {
                 (state.broker_epoch == broker_epoch).then_some(state).ok_or_else(|| Error::from("it has restarted"))
             };
-            *outcome = ask(&mut cluster, *id, &request).and_then(is_same);
+            *outcome = ask(&mut cluster, *id, args.topic.as_deref(), false).and_then(is_same);
         }
     }
     drop(progress);
@@ -77,9 +76,9 @@ fn brokers(cluster: &mut Leaders, args: &ScrubArgs) -> Result<BTreeSet<i32>, Err
     Ok(args.broker.map_or(ids, |id| std::iter::once(id).gather()))
 }
 
-fn ask(cluster: &mut Leaders, broker: i32, request: &ScrubRequest) -> Outcome {
+fn ask(cluster: &mut Leaders, broker: i32, topic: Option<&str>, begin: bool) -> Outcome {
     cluster.cluster().address_of(broker).ok_or("it is down, or no broker of this cluster")?;
-    let response = cluster.client(broker)?.call_version(request, VERSION);
+    let response = Admin::new(cluster.client(broker)?).scrub(topic, begin);
     let response = response.map_err(|error| failure!("{error} (it has failed, or is not Coreline 0.5.0 or later)"))?;
     check_with_reason(response.error_code, None).map(|()| response)
 }

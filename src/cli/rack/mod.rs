@@ -16,7 +16,7 @@ use coreline_client::{Admin, check_with_reason, error_reason};
 use coreline_config::racks::MIN_RACKS_CAP;
 use coreline_connection::ConnectOptions;
 use coreline_formats::error_code::ErrorCode;
-use coreline_formats::protocol::describe_racks::{DescribeRacksRequest, DescribeRacksResponse};
+use coreline_formats::protocol::describe_racks::DescribeRacksResponse;
 use coreline_formats::{Error, failure};
 use report::{NAMED_MAX, listed, set_to_json};
 use serde_json::json;
@@ -59,7 +59,7 @@ enum Action {
 
 /// Asks the first of `servers` that responds about the racks.
 fn describe(servers: &str, options: ConnectOptions, named_max: i32) -> Result<DescribeRacksResponse, Error> {
-    let found = NodeClient::new(-1, servers.to_owned(), options).call(&DescribeRacksRequest { named_max })?;
+    let found = NodeClient::new(-1, servers.to_owned(), options).ask(|admin| admin.describe_racks(named_max))?;
     check_with_reason(found.error_code, None).map(|()| found)
 }
 

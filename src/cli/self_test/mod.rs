@@ -11,7 +11,7 @@ use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_client::in_words::{bytes, counted};
 use coreline_client::traffic::{Order, Traffic, View};
 use coreline_formats::cold::{Gather, Order as _};
-use coreline_formats::protocol::self_test::{GRACE_MS, Measurement, SelfTestRequest, SelfTestResponse, Step};
+use coreline_formats::protocol::self_test::{GRACE_MS, Measurement, SelfTestResponse, Step};
 use coreline_formats::{Error, failure};
 use report::{Report, Subject, Tested};
 use std::collections::BTreeMap;
@@ -104,9 +104,7 @@ fn test(args: &SelfTestArgs) -> Result<(String, bool), Error> {
 }
 
 fn ask(node: &mut NodeClient, step: Step, target: i32, duration_ms: u64) -> Result<SelfTestResponse, Error> {
-    let request =
-        SelfTestRequest { step: step as i8, target, duration_ms: duration_ms as i32, ..SelfTestRequest::default() };
-    let response = node.call(&request)?;
+    let response = node.ask(|admin| admin.self_test(step, target, duration_ms as i32))?;
     check_with_reason(response.error_code, response.error_message.as_deref()).map(|()| response)
 }
 

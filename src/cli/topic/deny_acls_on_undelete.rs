@@ -35,7 +35,7 @@ pub(crate) fn lost<'a>(
     let unknown = |why: Error| {
         why.about(format_args!("the ACLs could not be read, so check that {to} has the denials of {from}"))
     };
-    let mut client = Client::connect(&access.servers, &access.options).map_err(|error| unknown(error.into()))?;
+    let mut client = access.connect().map_err(|error| unknown(error.into()))?;
     before.extend(about(&mut client, from).map_err(unknown)?);
     let after = about(&mut client, to).map_err(unknown)?;
     let mut sentences = uncovered(&before, &after).map(|denial| in_words(denial, from, to)).collect::<Vec<_>>();

@@ -8,14 +8,14 @@ use crate::terminal::note;
 use crate::units::setting;
 use coreline_client::balance::time_in_words;
 use coreline_client::in_words::{counted, printable};
-use coreline_client::trash::{contents, id_of, problems, send};
-use coreline_client::{ClusterAccess, groups_blocking_undelete, now_ms};
+use coreline_client::trash::{Undeletion, id_of, problems};
+use coreline_client::{Admin, ClusterAccess, groups_blocking_undelete, now_ms};
 use coreline_connection::Client;
 use coreline_formats::Error;
 use coreline_formats::cold::Gather;
 use coreline_formats::ids::TopicId;
 use coreline_formats::log::partition_metadata::{decode_id, encode_id};
-use coreline_formats::protocol::manage_trash::{ManageTrashRequest, PURGE, REPLACE, TrashedTopic, UNDELETE};
+use coreline_formats::protocol::manage_trash::TrashedTopic;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -96,7 +96,7 @@ fn to_json(topic: &TrashedTopic) -> Value {
 }
 
 pub(super) fn list(client: &mut Client, as_json: bool) -> Result<String, Error> {
-    let (topics, now_ms) = (contents(client)?, now_ms());
+    let (topics, now_ms) = (Admin::new(client).list_trash()?, now_ms());
     if as_json {
         return Ok(format!("{}\n", topics.iter().map(to_json).collect::<Value>()));
     }
@@ -136,7 +136,7 @@ fn check_names(
     // Any name may have had another topic since the deletion: a purged one leaves no trace.
     objections.extend(groups_blocking_undelete::objection(access, &args.next_names()));
     if !held.is_empty() {
-        let trash = contents(client)?;
+        let trash = Admin::new(client).list_trash()?;
         let newer = client.metadata(Some(&held.keys().map(String::as_str).collect::<Vec<_>>()))?.topics;
         let is_meant = |one: &&TrashedTopic| args.names.contains(&one.name) && args.id.is_none_or(|id| id.0 == one.id);
         for returning in trash.iter().filter(is_meant) {
@@ -190,18 +190,17 @@ pub(super) fn undelete(
     as_json: bool,
 ) -> Result<String, Error> {
     let settings = args.set.iter().map(|one| setting(one).map(|(key, value)| (key.to_owned(), value)));
-    let request = ManageTrashRequest {
-        action: if args.replace { REPLACE } else { UNDELETE },
-        settings: settings.collect::<Result<_, _>>()?,
+    let undeletion = Undeletion {
         names: args.names.clone(),
-        id: args.id.unwrap_or_default().0,
-        new_name: args.new_name.clone().unwrap_or_default(),
-        accept_loss: args.accept_loss,
-        validate_only: args.dry_run.is_on,
+        id: args.id,
+        new_name: args.new_name.clone(),
+        replaces: args.replace,
+        accepts_loss: args.accept_loss,
+        settings: settings.collect::<Result<_, _>>()?,
     };
     let replaced = if args.replace { holders(client, args)? } else { BTreeMap::new() };
     check_names(client, access, args, &replaced)?;
-    let topics = send(client, &request)?;
+    let topics = Admin::new(client).undelete(undeletion, args.dry_run.mode())?;
     let name_of = |topic: &TrashedTopic| args.new_name.as_ref().unwrap_or(&topic.name).clone();
     topics.iter().for_each(|topic| note_effects(topic, &printable(&name_of(topic))));
     for (name, id) in &replaced {
@@ -227,11 +226,10 @@ pub(super) fn undelete(
 }
 
 pub(super) fn purge(client: &mut Client, args: &PurgeArgs, as_json: bool) -> Result<String, Error> {
+    let mut admin = Admin::new(client);
     let names =
-        if args.all { contents(client)?.into_iter().map(|topic| topic.name).collect() } else { args.names.clone() };
-    let (id, validate_only) = (args.id.unwrap_or_default().0, args.dry_run.is_on);
-    let request = ManageTrashRequest { action: PURGE, names, id, validate_only, ..ManageTrashRequest::default() };
-    let topics = if request.names.is_empty() { Vec::new() } else { send(client, &request)? };
+        if args.all { admin.list_trash()?.into_iter().map(|topic| topic.name).collect() } else { args.names.clone() };
+    let topics = if names.is_empty() { Vec::new() } else { admin.purge(names, args.id, args.dry_run.mode())? };
     if !topics.is_empty() {
         note(format_args!("If the cluster keeps backups, they still have the records: see `coreline backup purge`."));
     }
@@ -248,7 +246,8 @@ pub(super) fn note_kept(client: &mut Client, deleted: &BTreeSet<TopicId>) {
         return;
     }
     // The deletion has succeeded, even if this broker has no trash.
-    let kept = contents(client).unwrap_or_default().into_iter().filter(|topic| deleted.contains(&TopicId(topic.id)));
+    let trash = Admin::new(client).list_trash().unwrap_or_default();
+    let kept = trash.into_iter().filter(|topic| deleted.contains(&TopicId(topic.id)));
     let periods: Vec<i64> = kept.map(|topic| topic.expires_ms.saturating_sub(topic.deleted_ms)).collect();
     if let Some(shortest) = periods.iter().min() {
         let (topics, period) = (counted(periods.len(), "topic"), span(*shortest));

@@ -8,7 +8,6 @@ use crate::in_words::{counted, not_found, printable};
 use crate::leaders::{Leaders, may_find_leader};
 use crate::settings::{Extra, Kind};
 use crate::{Admin, ClusterAccess, check_code, error_reason, refused_with_reason};
-use coreline_connection::Client;
 use coreline_formats::cold::{Gather, Order};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::protocol::share::redrive::{Letter, Position, RedriveRequest, Verdict};
@@ -114,7 +113,7 @@ pub struct Redrive {
 }
 
 fn dead_letter_topic(access: &ClusterAccess, group: &str) -> Result<String, Error> {
-    let mut client = Client::connect(&access.servers, &access.options)?;
+    let mut client = access.connect()?;
     let mut results = Admin::new(&mut client).describe_configs(Kind::Group, &[group], None, Extra::Nothing)?;
     let described = results.pop().unwrap_or_default();
     check_code(described.error_code, described.error_message.as_ref())

@@ -2,7 +2,7 @@
 
 use crate::each_node::{NodeClient, on_each};
 use coreline_formats::protocol::ApiKey;
-use coreline_formats::protocol::describe_latency::{DescribeLatencyRequest, LatencyRow};
+use coreline_formats::protocol::describe_latency::LatencyRow;
 use coreline_monitoring::latency::Stage;
 
 /// The fetches of one broker in the last 10 to 20 seconds.
@@ -21,7 +21,7 @@ impl FetchTimes {
     /// Asks the brokers for which `responds` is true. Those without fetches are left out.
     pub fn of(brokers: &mut [NodeClient], responds: impl Fn(i32) -> bool + Sync) -> Vec<Self> {
         let found = on_each(brokers, |broker| match responds(broker.id) {
-            true => Ok(Self::from_rows(broker.id, &broker.call(&DescribeLatencyRequest::default())?.rows)),
+            true => Ok(Self::from_rows(broker.id, &broker.ask(|admin| admin.describe_latency(false, false, 0))?.rows)),
             false => Ok(None),
         });
         found.into_iter().flatten().flatten().collect()

@@ -11,7 +11,7 @@ use super::core_advice::CoreAdvice;
 use super::each_node::{NodeClient, on_each};
 use coreline_formats::Error;
 use coreline_formats::cold::Gather;
-use coreline_formats::protocol::describe_traffic::{DescribeTrafficRequest, DescribeTrafficResponse};
+use coreline_formats::protocol::describe_traffic::DescribeTrafficResponse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ impl Sample {
             if broker.is_fenced {
                 return Err("it is fenced; see coreline status".into());
             }
-            let response = broker.call(&DescribeTrafficRequest { with_topics })?;
+            let response = broker.ask(|admin| admin.describe_traffic(with_topics))?;
             let why = "the Describe permission on the cluster is required";
             check_with_reason(response.error_code, Some(why)).map(|()| response)
         });

@@ -17,15 +17,15 @@ use coreline_client::topic_use::active_brokers;
 use coreline_formats::Error;
 use coreline_formats::cold::Order;
 use coreline_formats::log::partition_metadata::decode_id;
-use coreline_formats::protocol::describe_client_metrics::{DescribeClientMetricsRequest, PushingClient};
-use coreline_formats::protocol::describe_connections::DescribeConnectionsRequest;
-use coreline_formats::protocol::describe_traffic::{DescribeTrafficRequest, RatesRow};
+use coreline_formats::protocol::describe_client_metrics::PushingClient;
+use coreline_formats::protocol::describe_traffic::RatesRow;
 use coreline_monitoring::telemetry::{PUSH_BYTES_MAX, decompressed, instance_name, otlp};
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use maud::{Html, html};
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
+use uuid::Uuid;
 
 const REFRESH: Duration = Duration::from_secs(10);
 /// The most values of one push that are shown, and the most characters of a name or of the labels.
@@ -35,13 +35,12 @@ const CHARACTERS_MAX: usize = 500;
 pub(super) async fn list(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     asked.user.check(Operation::Describe, Resource::Cluster)?;
     let query = asked.query();
-    let request =
-        DescribeClientMetricsRequest { filter: query.get("q").unwrap_or_default().to_owned(), ..Default::default() };
+    let wanted = query.get("q").unwrap_or_default().to_owned();
     let ask = move |work: &Work| {
         // The most that a broker knows; -1 if none responds.
         let subscriptions = AtomicI32::new(-1);
         let listed = list_of_each(&mut active_brokers(&work.access)?, "clients", |broker| {
-            let found = broker.call(&request)?;
+            let found = broker.ask(|admin| admin.describe_pushes(&wanted, Uuid::nil()))?;
             check_code(found.error_code, None)?;
             subscriptions.fetch_max(found.subscriptions, Ordering::Relaxed);
             Ok((found.clients, found.matching))
@@ -96,8 +95,7 @@ pub(super) async fn one(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     let node: Option<i32> = query.optional("node")?;
     let ask = move |work: &Work| {
         let mut nodes = brokers(&work.access, node.as_slice())?;
-        let request = DescribeClientMetricsRequest { instance, ..Default::default() };
-        let found = on_each(&mut nodes, |broker| Ok(broker.call(&request)?.clients));
+        let found = on_each(&mut nodes, |broker| Ok(broker.ask(|admin| admin.describe_pushes("", instance))?.clients));
         let Some(client) = found.into_iter().flatten().flatten().min_by_key(|client| client.age_ms) else {
             return Ok(None);
         };
@@ -149,9 +147,9 @@ fn seen_by_brokers(work: &Work, client: &PushingClient) -> Result<Vec<[Html; 5]>
         (id, principal, host.trim_start_matches('/')) == (&client.client_id, &client.principal, &client.host)
     };
     let rows = on_each(&mut nodes, |broker| {
-        let connections = broker.call(&DescribeConnectionsRequest { filter: client.client_id.clone() })?.connections;
+        let connections = broker.ask(|admin| admin.describe_connections(&client.client_id))?.connections;
         let open = connections.iter().filter(|row| is_same(&row.client_id, &row.principal, &row.address)).count();
-        let traffic = broker.call(&DescribeTrafficRequest::default())?.clients;
+        let traffic = broker.ask(|admin| admin.describe_traffic(false))?.clients;
         let rates = traffic.iter().find(|row| is_same(&row.client_id, &row.principal, &row.host)).map(|row| row.rates);
         let rate =
             |of: fn(RatesRow) -> f64| rates.map(of).map_or_else(|| "–".to_owned(), |rate| number(rate.round() as i64));

@@ -9,7 +9,7 @@ use coreline_client::check_code;
 use coreline_client::each_node::{NodeClient, brokers, on_each};
 use coreline_formats::Error;
 use coreline_formats::cold::Order;
-use coreline_formats::protocol::describe_connections::{ConnectionRow, DescribeConnectionsRequest};
+use coreline_formats::protocol::describe_connections::ConnectionRow;
 use coreline_security::Resource;
 use coreline_security::acl_binding::Operation;
 use maud::html;
@@ -22,12 +22,12 @@ const HEADINGS: [&str; 8] =
 pub(super) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
     asked.user.check(Operation::Describe, Resource::Cluster)?;
     let (query, node) = (asked.query(), asked.query().optional::<i32>("node")?);
-    let request = DescribeConnectionsRequest { filter: query.get("q").unwrap_or_default().to_owned() };
+    let wanted = query.get("q").unwrap_or_default().to_owned();
     let ask = move |work: &Work| {
         let mut nodes = brokers(&work.access, node.as_slice())?;
         nodes.retain(|broker| !broker.is_fenced || node.is_some());
         Ok(list_of_each(&mut nodes, "connections", |broker| {
-            let found = broker.call(&request)?;
+            let found = broker.ask(|admin| admin.describe_connections(&wanted))?;
             check_code(found.error_code, None).map(|()| (found.connections, found.matching))
         }))
     };

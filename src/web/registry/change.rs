@@ -108,8 +108,8 @@ enum Failure {
     Lasting(RestError),
 }
 
-fn not_stored(why: impl std::fmt::Display) -> Failure {
-    Failure::Lasting(RestError::new(50001, format!("the change cannot be stored: {why}")))
+pub(super) fn not_stored(why: impl std::fmt::Display) -> RestError {
+    RestError::new(50001, format!("the change cannot be stored: {why}"))
 }
 
 struct Change<'a, T> {
@@ -149,10 +149,9 @@ impl<T: Topic> Change<'_, T> {
         // Before the request, so that nobody has got a newer producer id earlier.
         let until = self.topic.now() + EPOCH_MAX;
         self.until.get_or_insert(self.topic.now() + PATIENCE);
-        let epoch =
-            self.topic.begin().await.map_err(|why| {
-                if why.is_transient() { Failure::Passing(why.into_message()) } else { not_stored(why) }
-            })?;
+        let epoch = self.topic.begin().await.map_err(|why| {
+            if why.is_transient() { Failure::Passing(why.into_message()) } else { Failure::Lasting(not_stored(why)) }
+        })?;
         if self.has_predecessors(epoch) {
             self.topic.sleep(HAND_OVER).await;
             (self.waited_for, self.until) = (Some(epoch.producer), None);
@@ -210,7 +209,7 @@ impl<T: Topic> Change<'_, T> {
                 Appended::ShutOut => {
                     return Err(Failure::Passing("conflict with concurrent schema changes".to_owned()));
                 }
-                Appended::Refused(why) => return Err(not_stored(why)),
+                Appended::Refused(why) => return Err(Failure::Lasting(not_stored(why))),
                 Appended::Unknown(cause) => why = cause,
             }
             self.topic.pause(PAUSE).await;

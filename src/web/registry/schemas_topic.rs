@@ -6,7 +6,7 @@
 //!
 //! A cluster that has lost its local log gets it back from a mirror. That copy is read-only, so the writer creates a successor.
 
-use super::change::{Appended, Epoch, Topic, change};
+use super::change::{Appended, Epoch, Topic, change, not_stored};
 use super::progress::{Place, Position, Writers};
 use super::replica::Replica;
 use super::{UserRequest, blocking, refuse, stopping};
@@ -18,7 +18,7 @@ use coreline_client::transactions::Transactions;
 use coreline_client::{Admin, ClusterAccess, error_reason, now_ms, str_bytes};
 use coreline_cluster::controller::features::FORMAT_VERSION;
 use coreline_connection::{
-    Cause, Client, Compression, NewRecord, OffsetSpec, ProduceOptions, ProduceRefusal, ProducerSequence,
+    Cause, Compression, NewRecord, OffsetSpec, ProduceOptions, ProduceRefusal, ProducerSequence,
 };
 use coreline_formats::cold::Order;
 use coreline_formats::error_code::ErrorCode;
@@ -150,7 +150,7 @@ impl From<Error> for NotMade {
 fn create_topic(access: &ClusterAccess, name: &str, brokers: usize) -> Result<(), NotMade> {
     let replicas = i16::try_from(brokers.clamp(1, REPLICAS_MAX)).unwrap_or(1);
     let settings = required_settings(name).iter().copied().chain([("max.message.bytes", MESSAGE_BYTES_MAX)]);
-    let client = &mut Client::connect(&access.servers, &access.options).map_err(not_stored)?;
+    let client = &mut access.connect().map_err(not_stored)?;
     let made = Admin::new(client).create_equal_topics(&[name.to_owned()], (1, replicas), settings, Mode::Apply)?.pop();
     let made = made.ok_or_else(|| not_stored("the CreateTopics response does not have the topic"))?;
     let is_there = [ErrorCode::None, ErrorCode::TopicAlreadyExists].iter().any(|code| code.code() == made.error_code);
@@ -184,7 +184,7 @@ fn create_successor(access: &ClusterAccess) -> Result<bool, NotMade> {
 fn check_settings(access: &ClusterAccess, name: &str) -> Result<(), Error> {
     let required = required_settings(name);
     let keys: Vec<&str> = required.iter().map(|(key, _)| *key).collect();
-    let mut client = Client::connect(&access.servers, &access.options)?;
+    let mut client = access.connect()?;
     let results = Admin::new(&mut client).describe_configs(Kind::Topic, &[name], Some(&keys), Extra::Nothing)?;
     // Who may not read settings may still write.
     for (key, wanted) in required {
@@ -202,10 +202,6 @@ fn check_settings(access: &ClusterAccess, name: &str) -> Result<(), Error> {
 /// Returns true if the brokers have local logs. Those of Kafka do not list the feature.
 fn reads_local_log(versions: &ApiVersionsResponse) -> bool {
     versions.finalized_features.iter().any(|feature| feature.name.as_str() == FORMAT_VERSION)
-}
-
-fn not_stored(why: impl std::fmt::Display) -> RestError {
-    RestError::new(50001, format!("the change cannot be stored: {why}"))
 }
 
 fn topics_changed() -> RestError {

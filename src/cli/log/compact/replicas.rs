@@ -2,12 +2,12 @@
 
 use coreline_client::in_words::not_hosted;
 use coreline_client::leaders::Leaders;
-use coreline_client::{call_coreline, check_with_reason, grouped, refused_with_reason};
+use coreline_client::{Admin, check_with_reason, grouped, refused_with_reason};
 use coreline_formats::Error;
 use coreline_formats::cold::{Gather, Order};
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::ids::TopicId;
-use coreline_formats::protocol::compact_topic::{CompactTopicRequest, CompactedPartition, JournalErasure};
+use coreline_formats::protocol::compact_topic::{CompactedPartition, JournalErasure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -103,9 +103,9 @@ impl Compaction {
 
     /// Asks a broker how far the overwriting of its journals is. It may have no replica.
     fn ask_for_journals(&mut self, broker: i32) {
-        let partitions = self.partitions.keys().take(1).copied().collect();
-        let request = CompactTopicRequest { topic: self.topic.clone(), partitions, begin: false };
-        let state = match self.cluster.client(broker).map(|client| call_coreline(client, &request)) {
+        let first: Vec<i32> = self.partitions.keys().take(1).copied().collect();
+        let asked = self.cluster.client(broker).map(|client| Admin::new(client).compact(&self.topic, &first, false));
+        let state = match asked {
             Ok(Ok(response)) if response.error_code == 0 => response.journals,
             _ => JournalErasure::Failing,
         };
@@ -124,9 +124,9 @@ impl Compaction {
     }
 
     fn ask(&mut self, broker: i32, indexes: &[i32], begin: bool) -> Result<(), Error> {
-        let request = CompactTopicRequest { topic: self.topic.clone(), partitions: indexes.to_vec(), begin };
         let address = self.cluster.cluster().address_of(broker).map(drop).ok_or_else(|| Error::from("it is down"));
-        let states = match address.and_then(|()| call_coreline(self.cluster.client(broker)?, &request)) {
+        let compact = |()| Admin::new(self.cluster.client(broker)?).compact(&self.topic, indexes, begin);
+        let states = match address.and_then(compact) {
             Ok(refused) if refused.error_code != 0 => {
                 return Err(refused_with_reason(refused.error_code, refused.error_message.as_deref()));
             }

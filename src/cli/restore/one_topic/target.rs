@@ -66,7 +66,7 @@ fn patiently<T>(mut call: impl FnMut() -> Result<T, Error>) -> Result<T, Error> 
 impl Target {
     /// Checks that the cluster can restore topics, and that the user may.
     pub(super) fn connect(access: ClusterAccess, name: &str) -> Result<Self, Error> {
-        let mut client = Client::connect(&access.servers, &access.options)?;
+        let mut client = access.connect()?;
         rights::check(&mut client, name)?;
         checked(call_coreline(&mut client, &RestoreRecordsRequest::default())?)?;
         let cluster = client.metadata(Some(&[name]))?;
@@ -80,7 +80,7 @@ impl Target {
     }
 
     pub(super) fn client(&self) -> Result<Client, Error> {
-        Ok(Client::connect(&self.access.servers, &self.access.options)?)
+        Ok(self.access.connect()?)
     }
 
     /// Returns the effective settings of the topic.

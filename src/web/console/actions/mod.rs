@@ -187,7 +187,7 @@ impl Input {
         &self,
         work: impl FnOnce(&mut Client) -> Result<T, Error> + Send + 'static,
     ) -> LocalBoxFuture<'static, Result<T, Refusal>> {
-        self.work(|given| work(&mut Client::connect(&given.access.servers, &given.access.options)?))
+        self.work(|given| work(&mut given.access.connect()?))
     }
 
     /// Returns the topic of the parameter `topic`.

@@ -109,9 +109,8 @@ pub(super) async fn current_settings(app: &App, user: &User, action: &Action, fo
     let Some(topic) = form.get("topic").filter(|_| action.name == CONFIGURE.name).map(str::to_owned) else {
         return Vec::new();
     };
-    let described = app.on_thread(user.asker(), move |work| {
-        settings::describe(&mut Client::connect(&work.access.servers, &work.access.options)?, Kind::Topic, &topic)
-    });
+    let described =
+        app.on_thread(user.asker(), move |work| settings::describe(&mut work.access.connect()?, Kind::Topic, &topic));
     described.await.unwrap_or_default()
 }
 

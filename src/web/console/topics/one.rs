@@ -16,7 +16,6 @@ use coreline_client::settings::Kind;
 use coreline_client::topic_use::{Use, Uses};
 use coreline_cluster::controller::{ClusterImage, PartitionImage, TopicImage};
 use coreline_config::tiering::is_enabled;
-use coreline_connection::Client;
 use coreline_formats::ids::BrokerId;
 use coreline_formats::{Error, failure};
 use coreline_security::Resource;
@@ -52,11 +51,7 @@ fn ask(
         used: topics.remove(topic).unwrap_or_default(),
         failures,
         // An open page asks again and again, and each refusal gets a line in the log.
-        settings: if sees_settings {
-            describe(&mut Client::connect(&work.access.servers, &work.access.options)?, Kind::Topic, topic)
-        } else {
-            needed()
-        },
+        settings: if sees_settings { describe(&mut work.access.connect()?, Kind::Topic, topic) } else { needed() },
         offsets: logs.offsets(partitions),
         sizes: if sees_sizes { logs.sizes(partitions) } else { BTreeMap::new() },
     })

@@ -8,11 +8,11 @@ use crate::console::{Page, Tab};
 use crate::request::Asked;
 use coreline_client::groups::share::age_in_words;
 use coreline_client::in_words::counted;
-use coreline_client::trash::{contents, id_of, problems, send};
-use coreline_client::{groups_blocking_undelete, now_ms};
-use coreline_connection::Client;
+use coreline_client::topic_changes::Mode;
+use coreline_client::trash::{Undeletion, id_of, problems};
+use coreline_client::{Admin, groups_blocking_undelete, now_ms};
 use coreline_formats::log::partition_metadata::decode_id;
-use coreline_formats::protocol::manage_trash::{self, ManageTrashRequest, TrashedTopic};
+use coreline_formats::protocol::manage_trash::TrashedTopic;
 use coreline_security::acl_binding::Operation;
 use maud::html;
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub(in crate::console) static UNDELETE: Action = Action {
 };
 
 pub(in crate::console) async fn page(app: &App, asked: &Asked) -> Result<Page, Refusal> {
-    let ask = |work: &Work| contents(&mut Client::connect(&work.access.servers, &work.access.options)?);
+    let ask = |work: &Work| Admin::new(&mut work.access.connect()?).list_trash();
     let topics = app.on_thread(asked.user.asker(), ask).await?;
     let (shown, offer) = (rows_of_page(asked.query(), topics.len()), Offer::to(&asked.user, app));
     let row = |topic: &TrashedTopic| {
@@ -58,14 +58,10 @@ pub(in crate::console) async fn page(app: &App, asked: &Asked) -> Result<Page, R
 
 async fn undelete(input: Input) -> Result<Plan, Refusal> {
     let (name, id) = (input.form.needed("topic")?, input.form.needed("id")?);
-    let request = ManageTrashRequest {
-        action: manage_trash::UNDELETE,
-        names: vec![name.clone()],
-        id: decode_id(&id).ok_or_else(|| Refusal::wrong(format!("id: expected the id of a topic, got {id}")))?.0,
-        ..ManageTrashRequest::default()
-    };
-    let check = ManageTrashRequest { validate_only: true, ..request.clone() };
-    let found = input.call(move |client| send(client, &check)).await?;
+    let topic_id = decode_id(&id).ok_or_else(|| Refusal::wrong(format!("id: expected the id of a topic, got {id}")))?;
+    let undeletion = Undeletion { names: vec![name.clone()], id: Some(topic_id), ..Undeletion::default() };
+    let check = undeletion.clone();
+    let found = input.call(move |client| Admin::new(client).undelete(check, Mode::ValidateOnly)).await?;
     let topic = found.first().ok_or_else(|| Refusal::not_found(format!("topic {name}")))?;
     let effect = html! {
         p {
@@ -85,6 +81,6 @@ async fn undelete(input: Input) -> Result<Plan, Refusal> {
     {
         return Err(conflict(format!("{why}. If that is intended, run: {}", command.switch("force"))));
     }
-    let apply = input.call(move |client| send(client, &request));
+    let apply = input.call(move |client| Admin::new(client).undelete(undeletion, Mode::Apply));
     Ok(Plan::leading_to(address(&["console", "topics", &name], &[]), effect, command, apply))
 }
