@@ -9,6 +9,7 @@ use crate::units::{DAY_MS, milliseconds};
 use clap::Subcommand;
 use coreline_client::repeated;
 use coreline_config::Endpoint;
+use coreline_formats::text::decode;
 use coreline_formats::{Error, failure};
 use coreline_security::certificate_authority::Authority;
 use serde_json::json;
@@ -169,10 +170,14 @@ fn read_authority(files @ [certificate_file, key_file]: &[PathBuf; 2]) -> Result
     let unread = |file: &Path, cause| {
         failure!("{}: {cause}; expected both the certificate and the key of the CA, or neither", file.display())
     };
-    match files.each_ref().map(fs::read_to_string) {
-        [Ok(certificate), Ok(key)] => Authority::read(&certificate, &key)
-            .map(Some)
-            .map_err(|why| why.about(format_args!("{} and {}", certificate_file.display(), key_file.display()))),
+    match files.each_ref().map(fs::read) {
+        [Ok(certificate), Ok(key)] => {
+            let certificate = decode(&certificate).map_err(|why| failure!("{}: {why}", certificate_file.display()))?;
+            let key = decode(&key).map_err(|why| failure!("{}: {why}", key_file.display()))?;
+            Authority::read(&certificate, &key)
+                .map(Some)
+                .map_err(|why| why.about(format_args!("{} and {}", certificate_file.display(), key_file.display())))
+        }
         [Err(first), Err(second)] if [&first, &second].iter().all(|cause| cause.kind() == io::ErrorKind::NotFound) => {
             Ok(None)
         }
@@ -336,6 +341,28 @@ mod tests {
                 && refused.message().contains("expected both the certificate and the key"),
             "{refused}"
         );
+    }
+
+    #[test]
+    fn files_that_an_editor_has_saved_again_are_read_and_renewed() {
+        #[derive(Debug, Parser)]
+        struct Renew {
+            #[command(flatten)]
+            args: renew::RenewArgs,
+        }
+        let directory = tempfile::tempdir().expect("a directory");
+        let directory = directory.path();
+        run_init(directory, "--host a").expect("made");
+        for file in ["ca.pem", "ca-key.pem", "a.pem"].map(|name| directory.join(name)) {
+            let text = format!("\u{feff}{}", fs::read_to_string(&file).expect("a file").replace('\n', "\r\n"));
+            fs::write(&file, Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes))).expect("written");
+        }
+        let line = Renew::try_parse_from(["renew", directory.to_str().expect("a readable path")]).expect("valid");
+        let output = renew::renew(&line.args, SystemTime::now()).expect("renewed");
+        assert!(output.contains("/a.pem\n"), "{output}");
+        fs::write(directory.join("ca-key.pem"), b"-\0-\0").expect("written");
+        let refused = run_init(directory, "--host b").expect_err("no byte order mark");
+        assert!(refused.message().contains("ca-key.pem: line 1: the text has a NUL character"), "{refused}");
     }
 
     #[test]

@@ -5,7 +5,6 @@ use super::answer::Refusal;
 use super::server::Prefix;
 use hyper::{HeaderMap, Method, StatusCode};
 use percent_encoding::percent_decode_str;
-use serde::de::DeserializeOwned;
 use std::net::SocketAddr;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -179,14 +178,6 @@ impl Asked {
             return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, why));
         }
         Ok(Params::parse(&self.body))
-    }
-
-    /// Reads the body as JSON.
-    ///
-    /// # Errors
-    /// It is none, or has not the expected fields.
-    pub fn json<T: DeserializeOwned>(&self) -> Result<T, Refusal> {
-        serde_json::from_slice(&self.body).map_err(|error| Refusal::wrong(format!("invalid request body: {error}")))
     }
 }
 

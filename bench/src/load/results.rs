@@ -4,6 +4,7 @@ use super::broker_counters::Costs;
 use super::broker_process::Sample;
 use super::timeline::Moment;
 use super::{Mode, Workload};
+use coreline_formats::text::decode;
 use coreline_formats::{Error, failure};
 use hdrhistogram::Histogram;
 use std::fmt::Write as _;
@@ -240,13 +241,15 @@ pub(super) fn append_json(path: &Path, result: &impl serde::Serialize) -> io::Re
 pub fn read_results(files: &[PathBuf]) -> Result<Vec<RunResult>, Error> {
     let mut results = Vec::new();
     for file in files {
-        let named = |e: &dyn std::fmt::Display| failure!("{}: {e}", file.display());
-        let text = std::fs::read_to_string(file).map_err(|e| named(&e))?;
-        for line in text.lines() {
-            results.push(serde_json::from_str(line).map_err(|e| named(&e))?);
-        }
+        let bytes = std::fs::read(file).map_err(|e| failure!("{}: {e}", file.display()))?;
+        results.extend(parse_results(&bytes).map_err(|why| why.about(file.display()))?);
     }
     Ok(results)
+}
+
+fn parse_results(bytes: &[u8]) -> Result<Vec<RunResult>, Error> {
+    let text = decode(bytes).map_err(|e| failure!("{e}"))?;
+    text.lines().map(|line| serde_json::from_str(line).map_err(|e| failure!("{e}"))).collect()
 }
 
 #[cfg(test)]
@@ -274,6 +277,18 @@ impl RunResult {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn results_are_read_as_an_editor_saves_them() {
+        let line = serde_json::to_string(&RunResult::example("ä", 1)).expect("JSON");
+        let text = format!("\u{feff}{line}\r\n{line}\r\n");
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [text.as_bytes(), utf16.as_slice()] {
+            let results = parse_results(bytes).expect("valid");
+            assert_eq!(Vec::from_iter(results.iter().map(|result| result.label.as_str())), ["ä", "ä"]);
+        }
+        assert!(parse_results(b"\xe4").is_err_and(|why| why.message().ends_with("save it as UTF-8")));
+    }
 
     #[test]
     fn the_report_of_floor_compares_the_broker_with_flush_and_round_trip() {

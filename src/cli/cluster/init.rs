@@ -26,6 +26,7 @@ use coreline_cluster::controller::meta_properties::new_id;
 use coreline_config::METRICS_TOKEN;
 use coreline_config::founding::MARKER;
 use coreline_formats::cold::Gather;
+use coreline_formats::text::decode;
 use coreline_formats::{Error, failure};
 use coreline_security::Secret;
 use coreline_security::certificate_authority::Authority;
@@ -108,8 +109,9 @@ pub(super) fn run(args: &InitArgs, as_json: bool) -> Result<String, Error> {
 fn read_plan(directory: &Path) -> Result<Option<Plan>, Error> {
     let file = directory.join(PLAN);
     if let Some(bytes) = read_if_there(&file).map_err(failed(&file))? {
+        let text = decode(&bytes).map_err(|why| failure!("{}: {why}", file.display()))?;
         let corrupt = |error| failure!("{}: {error}; restore the file from a copy", file.display());
-        return serde_json::from_slice(&bytes).map(Some).map_err(corrupt);
+        return serde_json::from_str(&text).map(Some).map_err(corrupt);
     }
     match names(directory).map_err(failed(directory))?.iter().min() {
         None => Ok(None),
@@ -285,4 +287,17 @@ fn to_text(directory: &Path, plan: &Plan, written: &[Node], is_new: bool, dry_ru
         "Keep {shown} secret, and outside the cluster: it has the CA's key, the administrator's password, and the key of \
          the credentials in backups.\n"
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plan_with_a_byte_order_mark_is_read() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let plan = serde_json::to_string(&Plan { cluster_id: "c".to_owned(), ..Plan::default() }).expect("JSON");
+        std::fs::write(directory.path().join(PLAN), format!("\u{feff}{plan}\r\n")).expect("written");
+        assert!(read_plan(directory.path()).is_ok_and(|plan| plan.is_some_and(|plan| plan.cluster_id == "c")));
+    }
 }

@@ -183,15 +183,15 @@ pub(super) fn keep_kafka_out(directory: &Path) -> Result<Option<File>, Error> {
     }
 }
 
-/// Returns the text of a small file; nothing if it does not exist.
+/// Returns the text of a small file that only Kafka writes; nothing if it does not exist.
 fn read_text(path: &Path) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&read_if_there(path)?.unwrap_or_default()).into_owned())
 }
 
 /// Returns the node and the cluster that a directory belongs to. Files from before KRaft have `broker.id`.
 fn owner(directory: &Path) -> io::Result<(Option<i32>, Option<String>)> {
-    let text = read_text(&directory.join(META_PROPERTIES))?;
-    let lines = read_properties(text.as_bytes()).map_err(|e| io::Error::other(format!("{META_PROPERTIES}: {e}")))?;
+    let file = read_if_there(&directory.join(META_PROPERTIES))?.unwrap_or_default();
+    let lines = read_properties(&file).map_err(|e| io::Error::other(format!("{META_PROPERTIES}: {e}")))?;
     let value = |key: &str| lines.iter().find(|line| line.key == key).map(|line| line.value.trim().to_owned());
     let node = value("node.id").or_else(|| value("broker.id"));
     Ok((node.and_then(|id| id.parse().ok()), value("cluster.id")))
@@ -206,4 +206,17 @@ fn checkpoint(path: &Path) -> io::Result<BTreeMap<(String, i32), i64>> {
         Some((partition, words.next()?.parse::<i64>().ok()?))
     };
     Ok(read_text(path)?.lines().skip(2).filter_map(entry).gather())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn meta_properties_may_be_in_utf16() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let text = "\u{feff}node.id=3\r\ncluster.id=c\r\n".encode_utf16().flat_map(u16::to_le_bytes);
+        fs::write(directory.path().join(META_PROPERTIES), Vec::from_iter(text)).expect("written");
+        assert_eq!(owner(directory.path()).expect("valid"), (Some(3), Some("c".to_owned())));
+    }
 }

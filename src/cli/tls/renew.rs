@@ -5,6 +5,7 @@ use super::{DAYS, existing_authority, parse_days, replace, valid};
 use crate::dry_run::DryRun;
 use crate::log::data_dir::names;
 use coreline_client::in_words::printable;
+use coreline_formats::text::Unchecked;
 use coreline_formats::{Error, failure};
 use serde_json::json;
 use std::fs;
@@ -45,9 +46,13 @@ pub(super) fn renew(args: &RenewArgs, now: SystemTime) -> Result<String, Error> 
     let (authority, validity) = (existing_authority(&directory, now)?, valid(now, args.days));
     let mut renewed = Vec::new();
     for file in pem_files(&directory, 1)? {
-        let text = fs::read(&file).map_err(|cause| failure!("{}: {cause}", file.display()))?;
-        if let Some((name, hosts)) = authority.owner_of(&String::from_utf8_lossy(&text)) {
+        let bytes = fs::read(&file).map_err(|cause| failure!("{}: {cause}", file.display()))?;
+        // Comments may have any bytes, and a file of somebody else must not stop the others from being renewed.
+        let pem = Unchecked::decode(&bytes);
+        if let Some((name, hosts)) = authority.owner_of(&pem.text) {
             renewed.push((file, authority.issue(&name, hosts, validity.clone())?));
+        } else if let Some(flaw) = pem.flaw_in(&pem.text) {
+            tracing::warn!("skipping {}: {flaw}", file.display());
         }
     }
     if renewed.is_empty() {
