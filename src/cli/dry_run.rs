@@ -143,10 +143,7 @@ pub(crate) fn check_writable(mut client: Client, topic: &str) -> Result<(), Erro
         note(format_args!("Not checked: whether a mirror keeps {topic} read-only: {why}"));
         Vec::new()
     });
-    match mirrors
-        .iter()
-        .find(|mirror| mirror.topics.iter().any(|row| row.name == topic && crate::mirror::is_read_only(row)))
-    {
+    match mirrors.iter().find(|mirror| mirror.topics.iter().any(|row| row.name == topic && row.is_read_only())) {
         Some(mirror) => {
             Err(refused_with_reason(ErrorCode::PolicyViolation.code(), Some(&read_only_message(topic, &mirror.name))))
         }

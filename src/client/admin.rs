@@ -14,6 +14,7 @@
 //! | `acls`, `quotas`, `users`, `tokens` | those for ACLs, client quotas, SCRAM credentials and delegation tokens |
 //! | `quorum` | AddRaftVoter, RemoveRaftVoter |
 //! | `roles` | DescribeRoles, AlterRoles |
+//! | `mirrors` | those that describe and change mirrors |
 //! | `trash` | ManageTrash |
 //! | `inspection` | those with which a node tells about itself, such as DescribeHealth and DescribeLatency |
 //! | `broker_tasks` | CompactTopic, Scrub, MovePartition, DiscardUnreadable, CloseConnections, SelfTest |

@@ -180,7 +180,7 @@ fn explained(name: &str, why: Error) -> Error {
 }
 
 impl Admin<'_> {
-    /// Returns the mirror with this name, or all if it is empty. Older brokers send no details.
+    /// Returns the mirror with this name, or all if it is empty.
     pub fn describe_mirrors(&mut self, name: &str) -> Result<Vec<(MirrorRow, Details)>, Error> {
         let request = DescribeMirrorRequest { name: name.to_owned(), ..DescribeMirrorRequest::default() };
         let response = call_coreline(self.client, &request)?;

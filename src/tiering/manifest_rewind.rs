@@ -100,25 +100,11 @@ impl Bucket {
 
     /// Sets the records from offset `at` on aside, where the local log of a cluster begins that is restored from a backup of
     /// this origin. Leaders and cleaners of the old cluster are fenced by `epoch` and `metadata_index`. A manifest that has
-    /// this index already is left alone.
+    /// this index already is left alone. With a `start`, the [log start moves back](Manifest::revive) to it.
     ///
     /// # Errors
     /// The manifest cannot be read or written.
     pub async fn rewind(
-        &self,
-        id: PartitionId,
-        backup: (Origin, i64),
-        epoch: LeaderEpoch,
-        metadata_index: u64,
-    ) -> Result<(), TierError> {
-        self.rewind_and_revive(id, backup, None, epoch, metadata_index).await
-    }
-
-    /// As [`Self::rewind`], and [moves the log start back](Manifest::revive) to `start`, if there is one.
-    ///
-    /// # Errors
-    /// The manifest cannot be read or written.
-    pub async fn rewind_and_revive(
         &self,
         id: PartitionId,
         (origin, at): (Origin, i64),

@@ -1,7 +1,6 @@
 //! Reads the state of a cluster of Coreline or Kafka. What the user may not read is an error, and never taken for nothing.
 
 use super::min_in_sync;
-use crate::mirror::is_read_only;
 use coreline_client::acls::acl_of;
 use coreline_client::quotas::{CLIENT_ID, IP, QuotaFilter, USER};
 use coreline_client::settings::{Kind, is_set_on_entity};
@@ -115,7 +114,12 @@ impl Cluster {
         }
         let mirrors = mirrors::describe(&mut self.client, "")
             .map_err(|why| why.about("failed to find out which topics are mirrored, which --prune must spare"))?;
-        Ok(mirrors.into_iter().flat_map(|mirror| mirror.topics).filter(is_read_only).map(|topic| topic.name).gather())
+        Ok(mirrors
+            .into_iter()
+            .flat_map(|mirror| mirror.topics)
+            .filter(|topic| topic.is_read_only())
+            .map(|topic| topic.name)
+            .gather())
     }
 
     fn topics(&mut self, wanted: impl Fn(&str) -> bool) -> Result<BTreeMap<String, Topic>, Error> {

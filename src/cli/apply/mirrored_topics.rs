@@ -1,7 +1,6 @@
 //! Refuses changes of what a mirror copies. It would undo them, so the cluster would never match the file.
 
 use super::cluster::Cluster;
-use crate::mirror::is_read_only;
 use coreline_client::topic_changes::Mode;
 use coreline_client::{Admin, mirrors};
 use coreline_desired_state::plan::Plan;
@@ -29,7 +28,7 @@ pub(super) fn refusals(cluster: &mut Cluster, file: &File, plan: &Plan) -> Resul
         all => all?,
     };
     let copies = all.iter().flat_map(|mirror| mirror.topics.iter().map(move |topic| (&mirror.name, topic)));
-    let refusals = copies.filter(|(_, topic)| is_read_only(topic)).filter_map(|(mirror, topic)| {
+    let refusals = copies.filter(|(_, topic)| topic.is_read_only()).filter_map(|(mirror, topic)| {
         let (name, what) = (&topic.name, changed.get(topic.name.as_str())?);
         let why = format!(
             "mirror {mirror} copies {what} of {name} from its source: change it there, and leave the topic out of this file \

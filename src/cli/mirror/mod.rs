@@ -445,8 +445,3 @@ fn alter(name: &str, operation: &Operation, is_dry_run: bool, common: &CommonArg
     messages.extend(done.map(|done| format!("Mirror {name} {done}.")));
     Ok(output::messages(&messages, common.json))
 }
-
-/// Returns true if clients cannot write to a topic of a mirror.
-pub(crate) fn is_read_only(topic: &TopicRow) -> bool {
-    topic.is_read_only()
-}

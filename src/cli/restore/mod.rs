@@ -460,7 +460,7 @@ async fn rewind_manifests(restore: &Restore, bucket: &Bucket, accepts_loss: bool
             if let Some(restored) = restore.backup.stable_in_chunks(*id) {
                 bucket.note_restored(*id, origin, restored, metadata_index).await?;
             }
-            bucket.rewind_and_revive(*id, (origin, chain.start), start, epoch, metadata_index).await
+            bucket.rewind(*id, (origin, chain.start), start, epoch, metadata_index).await
         };
         match rewind.await {
             Err(TierError::Corrupt(_)) if accepts_loss => Ok(()),

@@ -140,6 +140,7 @@ async fn restore(world: &World, hosts: &mut Hosts, archive: &Archive, is_rehears
             .rewind(
                 *id,
                 (Origin::new(incarnation_index(&old), &old, id.topic), chain.start),
+                None,
                 plan.epoch,
                 plan.metadata_index,
             )

@@ -56,7 +56,7 @@ fn a_restore_brings_back_a_deleted_topic_and_its_deleted_records() {
     single.broker.view.set(View { is_deleted: true, is_tiered: false, index: 2, ..view });
     single.clean_up_for(30);
     let (bucket, index) = (&single.tiers.bucket, 1 << 32);
-    let rewound = bucket.rewind_and_revive(partition(0), (Origin::default(), 48), Some(8), LeaderEpoch(100_000), index);
+    let rewound = bucket.rewind(partition(0), (Origin::default(), 48), Some(8), LeaderEpoch(100_000), index);
     single.world.block_on(rewound).expect("no faults");
     single.broker.batches.borrow_mut().truncate(24);
     single.broker.starts.replace(vec![48]);
@@ -131,7 +131,7 @@ fn in_second_generation() -> Single {
 fn a_restore_brings_back_the_records_of_an_earlier_generation() {
     let single = in_second_generation();
     let index = 1 << 32;
-    let rewound = single.tiers.bucket.rewind(partition(0), (Origin::default(), 48), LeaderEpoch(100_000), index);
+    let rewound = single.tiers.bucket.rewind(partition(0), (Origin::default(), 48), None, LeaderEpoch(100_000), index);
     single.world.block_on(rewound).expect("no faults");
     single.broker.batches.borrow_mut().truncate(24);
     single.broker.starts.replace(vec![48]);

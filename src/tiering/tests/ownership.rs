@@ -110,7 +110,7 @@ fn restore_until(single: &Single, number: u32, end: i64) -> Single {
     single.world.block_on(async {
         let bucket = &single.tiers.bucket;
         bucket.take_for_restore(broker.identity().incarnation, 1).await.expect("taken");
-        bucket.rewind(partition(0), (origin, end), LeaderEpoch(epoch), index).await.expect("rewound");
+        bucket.rewind(partition(0), (origin, end), None, LeaderEpoch(epoch), index).await.expect("rewound");
     });
     single.join(&broker)
 }
@@ -121,7 +121,7 @@ fn the_restore_of_an_earlier_backup_can_be_corrected() {
     restore(&single);
     single.world.block_on(async {
         let (bucket, id) = (&single.tiers.bucket, partition(0));
-        bucket.rewind(id, (Origin::default(), 32), LeaderEpoch(200_000), 2 * RESTORED).await.expect("rewound");
+        bucket.rewind(id, (Origin::default(), 32), None, LeaderEpoch(200_000), 2 * RESTORED).await.expect("rewound");
         let (manifest, _) = bucket.manifest(id).await.expect("readable").expect("a manifest");
         assert_eq!((manifest.start, manifest.end, manifest.set_aside.len()), (0, 32, 0));
         assert_eq!(bucket.missing_offsets(id, &manifest).await, Ok(Vec::new()));
@@ -359,7 +359,7 @@ fn a_restore_refuses_a_manifest_from_before_the_last_one() {
     let before = production.bucket.borrow().objects.clone();
     for restore in [0, 1] {
         let backup = (Origin { restore, generation: 0 }, 32);
-        let rewind = production.tiers.bucket.rewind(partition(0), backup, LeaderEpoch(200_000), 2 * RESTORED);
+        let rewind = production.tiers.bucket.rewind(partition(0), backup, None, LeaderEpoch(200_000), 2 * RESTORED);
         assert!(matches!(production.world.block_on(rewind), Err(TierError::Blocked { .. })));
     }
     assert_eq!(production.bucket.borrow().objects, before);

@@ -5,6 +5,7 @@ use super::super::readable::float;
 use crate::json_text::string_len;
 use coreline_formats::cold::{Gather, Order};
 use coreline_formats::{Error, failure};
+use serde::de::IgnoredAny;
 use serde_json::Value;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -250,7 +251,7 @@ impl Parser<'_> {
             Ok(value) if !(is_integer && value.is_f64()) => Json::Plain(value),
             _ if is_integer => Json::BigNumber(word.to_owned()),
             // Java reads `1e999` as infinity.
-            Err(cause) if cause.to_string().starts_with("number out of range") && word.parse::<f64>().is_ok() => {
+            Err(_) if serde_json::from_str::<IgnoredAny>(word).is_ok() && word.parse::<f64>().is_ok() => {
                 Json::BigNumber(word.to_owned())
             }
             _ => return Err("expected a value".into()),
