@@ -145,7 +145,7 @@ fn may_join(node: i32) -> String {
 }
 
 fn recommission(balancer: &mut Balancer, node: i32, is_dry_run: bool) -> Result<Report, Error> {
-    // The id is unknown, or may join already, or the cluster is too old to decommission anything.
+    // The id is unknown, or may join already, or the node is alone and cannot decommission anything.
     let is_free = [ErrorCode::BrokerIdNotRegistered, ErrorCode::InvalidRequest, ErrorCode::UnsupportedVersion];
     let has_changed = match balancer.alter(Action::CancelDecommission, node, is_dry_run) {
         Err(why) if is_free.into_iter().any(|code| why.has_code(code)) => false,

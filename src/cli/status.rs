@@ -143,7 +143,7 @@ fn racks(args: &StatusArgs, status: &Status) -> Result<Option<Result<RackReport,
 }
 
 /// Returns what the balancer is doing, or would do if it were on. Its rates are not measured, which would take seconds.
-/// `None` for a single node, for Kafka and older versions, and while a broker would keep the response waiting.
+/// `None` for a single node, for Kafka, and while a broker would keep the response waiting.
 fn balance(args: &StatusArgs, status: &Status) -> Option<DescribeBalanceResponse> {
     let is_prompt = |broker: &Broker| broker.is_fenced || broker.version.is_some() && broker.responds;
     if !can_replicate(status.brokers.iter().map(|broker| (broker.id, ""))) || !status.brokers.iter().all(is_prompt) {

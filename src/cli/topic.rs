@@ -361,7 +361,7 @@ struct Details {
 }
 
 impl Details {
-    /// Asks a broker. Older ones know less.
+    /// Asks a broker. Older versions of Kafka know less.
     fn ask(client: &mut Client, names: &[String]) -> Result<Self, Error> {
         let mut details = Self { going_on: Admin::new(client).visible_reassignments()?, ..Self::default() };
         if client.version_of::<DescribeTopicPartitionsRequest>().is_ok() {

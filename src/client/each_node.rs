@@ -1,4 +1,4 @@
-//! Asks several nodes at the same time, with requests that older versions of Coreline do not know.
+//! Asks several nodes at the same time, with requests that Kafka does not know, and the previous release may not.
 
 use super::in_words::unknown_broker;
 use super::{Admin, ClusterAccess};

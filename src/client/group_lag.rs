@@ -1,4 +1,4 @@
-//! How late groups are, as their coordinators have measured it, and that in words. Kafka and older versions do not tell.
+//! How late groups are, as their coordinators have measured it, and that in words. Kafka does not tell.
 
 use super::each_node::{NodeClient, on_each};
 use super::groups::share::age_in_words;

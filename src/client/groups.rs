@@ -210,7 +210,7 @@ impl Groups {
     /// Has the coordinator measure how late a group is in each topic and partition. Returns nothing if it does not tell.
     pub fn lateness(&mut self, group: &str) -> Vec<Lag> {
         let Ok((address, id)) = self.cluster.coordinator(group) else { return Vec::new() };
-        // On a connection of its own, because Kafka and older versions close it.
+        // On a connection of its own, because Kafka closes it.
         let mut node = NodeClient::new(id, address, self.cluster.connections.options.clone());
         let request =
             UsageRequest { operation: usage::GROUP, group: Some(group.to_owned()), ..UsageRequest::default() };

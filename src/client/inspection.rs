@@ -1,5 +1,5 @@
-//! The requests with which a node tells about itself. Only Coreline knows them, and an older node may not. Either closes the
-//! connection at an unknown API: [`NodeClient::ask`](crate::each_node::NodeClient::ask) explains that.
+//! The requests with which a node tells about itself. Only Coreline knows them. Kafka closes the connection at an
+//! unknown API: [`NodeClient::ask`](crate::each_node::NodeClient::ask) explains that.
 
 use super::Admin;
 use coreline_connection::ClientResult;

@@ -18,8 +18,8 @@ pub fn ask(node: &mut NodeClient, inquiry: Inquiry) -> Result<Result<BackupState
         let reason = error_reason(response.error_code, None);
         return Ok(Err(failure!("{reason}. This requires the {needed} permission on the cluster")));
     }
-    let needed = if matches!(inquiry, Inquiry::Renew { .. }) { "0.6.0" } else { "0.5.0" };
-    let too_old = || failure!("broker {} is older than {needed}: upgrade it", node.id);
+    // 0.5.0 cannot read `Inquiry::Renew`.
+    let too_old = || failure!("broker {} is older than 0.6.0: upgrade it", node.id);
     Ok(BackupState::decode(&response.payload).ok_or_else(too_old))
 }
 

@@ -115,7 +115,7 @@ pub struct LaggingGroup {
     pub state: String,
     /// The number of these records.
     pub lag: i64,
-    /// What its coordinator has measured in all its topics; `None` from Kafka and older versions.
+    /// What its coordinator has measured in all its topics; `None` from Kafka.
     pub lateness: Option<Lag>,
 }
 

@@ -79,7 +79,7 @@ fn brokers(cluster: &mut Leaders, args: &ScrubArgs) -> Result<BTreeSet<i32>, Err
 fn ask(cluster: &mut Leaders, broker: i32, topic: Option<&str>, begin: bool) -> Outcome {
     cluster.cluster().address_of(broker).ok_or("it is down, or no broker of this cluster")?;
     let response = Admin::new(cluster.client(broker)?).scrub(topic, begin);
-    let response = response.map_err(|error| failure!("{error} (it has failed, or is not Coreline 0.5.0 or later)"))?;
+    let response = response.map_err(|error| failure!("{error} (it has failed, or is not Coreline)"))?;
     check_with_reason(response.error_code, None).map(|()| response)
 }
 

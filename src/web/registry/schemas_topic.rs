@@ -47,7 +47,7 @@ const POLICY: &str = "cleanup.policy";
 
 /// Returns the topics, with the offsets 0.
 pub(super) fn find_topics(leaders: &mut Leaders) -> Result<Position, Error> {
-    // Kafka and older releases do not authorize local logs as `_schemas`, so any user might have created one there.
+    // Kafka does not authorize local logs as `_schemas`, so any user might have created one there.
     let mut names = if reads_local_log(&leaders.features()?) {
         names_with_prefix(leaders, local_schema_logs::PREFIX)?
     } else {

@@ -150,11 +150,9 @@ impl Compaction {
                 self.partitions.get_mut(index).into_iter().flatten().filter(|replica| replica.broker == broker)
             {
                 match states.as_ref().map(|states| states.get(index)) {
-                    Ok(Some(state)) if state.error_code == ErrorCode::NotLeaderOrFollower.code() => replica.fail(
-                        ErrorCode::NotLeaderOrFollower,
-                        "its replica has just moved, or the broker is older than 0.5.0 and compacts only as a leader"
-                            .to_owned(),
-                    ),
+                    Ok(Some(state)) if state.error_code == ErrorCode::NotLeaderOrFollower.code() => {
+                        replica.fail(ErrorCode::NotLeaderOrFollower, "its replica has just moved".to_owned())
+                    }
                     Ok(Some(state)) if begin => (replica.state, replica.end) = (state.clone(), state.end),
                     Ok(Some(state)) => replica.state = state.clone(),
                     Ok(None) => {
