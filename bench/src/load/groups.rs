@@ -9,7 +9,7 @@ use super::broker_process::{Sample, sample};
 use super::connection::Connection;
 use super::group_members::{Members, Protocol};
 use super::results::append_json;
-use super::topics::{create_if_missing, new_topic, wait_until_ready};
+use super::topics::{create_if_missing, wait_until_ready};
 use super::{LoadError, TIMEOUT};
 use coreline_connection::{Client, Commit, ConnectOptions, CoordinatorKind, Security, commit_errors, commit_request};
 use hdrhistogram::Histogram;
@@ -123,7 +123,7 @@ pub fn run(workload: &GroupsWorkload) -> Result<String, LoadError> {
 /// Creates the topic, and waits until the coordinators are available.
 fn prepare(workload: &GroupsWorkload) -> Result<(), LoadError> {
     let mut client = Client::connect(&workload.bootstrap_server, workload.connection())?;
-    create_if_missing(&mut client, new_topic(&workload.topic, workload.partitions, 1))?;
+    create_if_missing(&mut client, &workload.topic, workload.partitions, 1)?;
     wait_until_ready(|| {
         let code = match client.find_coordinator(CoordinatorKind::Group, "bench")?.error_code {
             0 => client.call(&ListGroupsRequest::default())?.error_code,

@@ -1,6 +1,6 @@
 //! Creates the topic of a run, and distributes its partitions over the connections.
 
-use super::topics::{create_if_missing, new_topic, offsets, serving_leaders, wait_until_ready};
+use super::topics::{create_if_missing, offsets, serving_leaders, wait_until_ready};
 use super::{LoadError, Workload};
 use coreline_connection::{Client, OffsetSpec, Positions};
 use coreline_formats::cold::Order;
@@ -23,7 +23,7 @@ impl Share {
 /// Creates the topic if it does not exist, and distributes its partitions over `workload.connections` connections to each leader.
 pub(super) fn prepare(client: &mut Client, workload: &Workload) -> Result<Vec<Share>, LoadError> {
     let (topic, options) = (workload.topic.as_str(), workload.connection());
-    create_if_missing(client, new_topic(topic, workload.partitions, -1))?;
+    create_if_missing(client, topic, workload.partitions, -1)?;
     let active = if workload.active > 0 { workload.active as usize } else { usize::MAX };
     let leaders = wait_until_ready(|| serving_leaders(&client.metadata(Some(&[topic]))?, &options, &[topic], active))?;
     let mut shares = Vec::new();

@@ -1,31 +1,27 @@
 //! Creates the topics of a load, and waits until their leaders serve them.
 
 use super::{LoadError, TIMEOUT};
-use coreline_connection::{Cause, Client, Cluster, ConnectOptions, OffsetSpec, retry, topic_name};
+use coreline_client::Admin;
+use coreline_client::topic_changes::{Mode, NewTopic};
+use coreline_connection::{Cause, Client, Cluster, ConnectOptions, OffsetSpec, retry};
 use coreline_formats::cold::Gather;
 use coreline_formats::error_code::ErrorCode;
-use kafka_protocol::messages::CreateTopicsRequest;
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 const RETRY: Duration = Duration::from_millis(20);
 
-/// Returns a topic to create; a replication factor of -1 is the broker's default.
-pub(super) fn new_topic(name: &str, partitions: i32, replication_factor: i16) -> CreatableTopic {
-    CreatableTopic::default()
-        .with_name(topic_name(name))
-        .with_num_partitions(partitions)
-        .with_replication_factor(replication_factor)
-}
-
-/// Creates a topic unless it exists.
-pub(super) fn create_if_missing(client: &mut Client, topic: CreatableTopic) -> Result<(), LoadError> {
-    let what = format!("create topic {}", *topic.name);
-    let response = client.call(&CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000))?;
-    match response.topics.first().map_or(0, |topic| topic.error_code) {
+/// Creates a topic unless it exists. With -1 `replicas`, it gets the broker's default.
+pub(super) fn create_if_missing(
+    client: &mut Client,
+    name: &str,
+    partitions: i32,
+    replicas: i16,
+) -> Result<(), LoadError> {
+    let topic = NewTopic { name, partitions, replicas, assignments: Vec::new(), settings: Vec::new() };
+    match Admin::new(client).create_topics(&[topic], Mode::Apply)?.first().map_or(0, |topic| topic.error_code) {
         code if code == 0 || code == ErrorCode::TopicAlreadyExists.code() => Ok(()),
-        code => Err(LoadError::Refused { what, code }),
+        code => Err(LoadError::Refused { what: format!("create topic {name}"), code }),
     }
 }
 

@@ -1,16 +1,15 @@
 //! A cluster under test: its settings, and the topics of one step.
 
 use super::report::ClusterFacts;
-use crate::load::topics::{Leaders, new_topic, serving_leaders, wait_until_ready};
+use crate::load::topics::{Leaders, serving_leaders, wait_until_ready};
 use crate::load::{LoadError, TIMEOUT};
+use coreline_client::Admin;
+use coreline_client::settings::{Extra, Kind};
+use coreline_client::topic_changes::{Mode, NewTopic};
 use coreline_connection::{Client, ConnectOptions, Security, topic_name};
-use kafka_protocol::messages::create_topics_request::CreatableTopicConfig;
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::DeleteTopicsRequest;
 use std::collections::BTreeMap;
 
-const BROKER_RESOURCE: i8 = 4;
 /// The `config_source` of a setting that nobody has set.
 const DEFAULT_CONFIG: i8 = 5;
 /// These decide what an acknowledgement means, so they are shown even at their defaults.
@@ -45,13 +44,11 @@ impl Target {
         let nodes = self.connect()?.metadata(Some(&[]))?.nodes;
         let mut settings = BTreeMap::new();
         if let Some(node) = nodes.first() {
-            let resource =
-                DescribeConfigsResource::default().with_resource_type(BROKER_RESOURCE).with_configuration_keys(None);
-            let resource = resource.with_resource_name(StrBytes::from_string(node.id.to_string()));
-            let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+            let mut client = Client::connect(&node.address, self.options())?;
             // Without the permission, the response has no settings, and the page says so.
-            let response = Client::connect(&node.address, self.options())?.call(&request)?;
-            let all = response.results.into_iter().flat_map(|result| result.configs);
+            let results =
+                Admin::new(&mut client).describe_configs(Kind::Broker, &[node.id.to_string()], None, Extra::Nothing)?;
+            let all = results.into_iter().flat_map(|result| result.configs);
             let shown = all
                 .filter(|c| !c.is_sensitive && (c.config_source != DEFAULT_CONFIG || ALWAYS_SHOWN.contains(&&*c.name)));
             settings.extend(shown.filter_map(|config| Some((config.name.to_string(), config.value?.to_string()))));
@@ -81,20 +78,20 @@ impl<'a> Topics<'a> {
         configs: &[(String, String)],
     ) -> Result<Self, LoadError> {
         let run = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
-        let config = |(name, value): &(String, String)| {
-            CreatableTopicConfig::default().with_name(name.clone().into()).with_value(Some(value.clone().into()))
-        };
-        let topic = |number| {
-            let topic = new_topic(&format!("bench-suite-{run:x}-{number}"), partitions as i32, replication_factor);
-            topic.with_configs(configs.iter().map(config).collect())
-        };
+        let names: Vec<String> = (0..count).map(|number| format!("bench-suite-{run:x}-{number}")).collect();
+        let wanted = names.iter().map(|name| NewTopic {
+            name,
+            partitions: partitions as i32,
+            replicas: replication_factor,
+            assignments: Vec::new(),
+            settings: configs.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect(),
+        });
         let (mut client, mut topics) = (target.connect()?, Self { target, names: Vec::new() });
         let per_request = (PARTITIONS_PER_REQUEST / (partitions + 1 + configs.len())).max(1);
-        for first in (0..count).step_by(per_request) {
-            let wanted = (first..count.min(first + per_request)).map(topic).collect();
-            let response = client.call(&CreateTopicsRequest::default().with_topics(wanted).with_timeout_ms(60_000))?;
-            topics.names.extend(response.topics.iter().filter(|t| t.error_code == 0).map(|t| t.name.to_string()));
-            if let Some(refused) = response.topics.iter().find(|topic| topic.error_code != 0) {
+        for some in wanted.collect::<Vec<_>>().chunks(per_request) {
+            let results = Admin::new(&mut client).create_topics(some, Mode::Apply)?;
+            topics.names.extend(results.iter().filter(|t| t.error_code == 0).map(|t| t.name.to_string()));
+            if let Some(refused) = results.iter().find(|topic| topic.error_code != 0) {
                 let what = format!(
                     "create topic {} ({})",
                     *refused.name,
