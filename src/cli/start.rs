@@ -16,7 +16,7 @@ use coreline_broker::http_link::{HttpLinkToCores, http_link};
 use coreline_broker::metrics::ProcessUsage;
 use coreline_broker::server::{Node, Ready, linux};
 use coreline_config::{
-    BrokerConfig, CoreChoice, Endpoint, IoChoice, MemoryPlan, PollChoice, ZeroCopyChoice, parse_override,
+    BrokerConfig, CoreChoice, Endpoint, IoChoice, MemoryPlan, PollChoice, ZeroCopyChoice, keys, parse_override,
 };
 use coreline_formats::log::log_config::Durability;
 use coreline_formats::{Error, failure};
@@ -89,7 +89,7 @@ impl StartArgs {
     }
 }
 
-const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
+const BOOTSTRAP_SERVERS: &str = keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name;
 /// The settings that `--join` implies unless they are set.
 const JOIN_DEFAULTS: [(&str, &str); 2] = [("process.roles", "broker"), ("controller.listener.names", "CONTROLLER")];
 

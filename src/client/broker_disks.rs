@@ -6,7 +6,7 @@ use super::settings::Kind;
 use super::topic_changes::Mode;
 use super::{Admin, check_with_reason, error_reason, grouped};
 use coreline_config::topic_protection_and_trash::MIN_FREE_PERCENT;
-use coreline_config::{CORDONED_KEY, is_same_path};
+use coreline_config::{CORDONED_KEY, is_same_path, keys};
 use coreline_connection::Client;
 use coreline_formats::error_code::ErrorCode;
 use coreline_formats::{Error, failure};
@@ -103,11 +103,11 @@ impl Disks {
         let setting = |key: &str| {
             all.iter().find(|one| one.name.as_str() == key).and_then(|one| one.value.as_deref()).unwrap_or_default()
         };
-        let mut configured: Vec<&str> = items(setting("log.dirs")).collect();
+        let mut configured: Vec<&str> = items(setting(keys::LOG_DIRS.name)).collect();
         if configured.len() != response.results.len() {
             configured = response.results.iter().map(|result| result.log_dir.as_str()).collect();
         }
-        let metadata = setting("metadata.log.dir");
+        let metadata = setting(keys::METADATA_LOG_DIR.name);
         let directory = |(at, (result, configured)): (usize, (&DescribeLogDirsResult, &str))| {
             let is_named = |name: &str| is_same_path(Path::new(name), Path::new(configured));
             Directory {

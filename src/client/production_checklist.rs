@@ -8,7 +8,7 @@ use super::settings::{Extra, Kind};
 use super::status::Status;
 use super::{Admin, ClusterAccess, check_code, grouped};
 use coreline_cluster::controller::object_store::production_of;
-use coreline_config::{AUTHORIZER_KEY, Source, backup, racks, tiering, topic_protection_and_trash};
+use coreline_config::{AUTHORIZER_KEY, Source, backup, keys, racks, tiering, topic_protection_and_trash};
 use coreline_connection::Client;
 use coreline_formats::Error;
 use coreline_formats::cold::Gather;
@@ -38,19 +38,19 @@ fn is_false(text: &str) -> bool {
 
 /// Topics can override these.
 const DURABLE: [Requirement; 3] = [
-    ("min.insync.replicas", "2", |value| is_at_least(value, 2)),
-    ("unclean.leader.election.enable", "false", is_false),
-    ("coreline.durability", "durable", |value| value.trim() != "written"),
+    (keys::MIN_INSYNC_REPLICAS.name, "2", |value| is_at_least(value, 2)),
+    (keys::UNCLEAN_LEADER_ELECTION_ENABLE.name, "false", is_false),
+    (keys::DURABILITY.name, "durable", |value| value.trim() != "written"),
 ];
-const REPLICATED: Requirement = ("default.replication.factor", "3", |value| is_at_least(value, 3));
+const REPLICATED: Requirement = (keys::DEFAULT_REPLICATION_FACTOR.name, "3", |value| is_at_least(value, 3));
 const IN_TWO_RACKS: Requirement = (racks::MIN_RACKS, "2", |value| is_at_least(value, 2));
-const REPAIRED: Requirement = ("coreline.cluster.balance", "on", |value| value.trim() == "on");
+const REPAIRED: Requirement = (keys::CLUSTER_BALANCE.name, "on", |value| value.trim() == "on");
 const TRASH: Requirement = (topic_protection_and_trash::TRASH_MS, "86400000", |value| is_at_least(value, 1));
 const BACKED_UP: [Requirement; 2] = [
     (tiering::URL, "s3://BUCKET/PREFIX", |value| !value.trim().is_empty()),
     (backup::INTERVAL, "60000", |value| is_at_least(value, 1)),
 ];
-const OPEN: &str = "allow.everyone.if.no.acl.found";
+const OPEN: &str = keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND.name;
 
 /// Something that keeps a point from passing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,12 +94,12 @@ impl Settings {
         let items =
             |key| self.text(key).split(',').map(|item| item.trim().to_uppercase()).filter(|item| !item.is_empty());
         let protocol = |name: &str| {
-            let mapped = items("listener.security.protocol.map")
+            let mapped = items(keys::LISTENER_SECURITY_PROTOCOL_MAP.name)
                 .find_map(|item| Some(item.strip_prefix(name)?.trim().strip_prefix(':')?.trim().to_owned()));
             mapped.unwrap_or_else(|| "PLAINTEXT".to_owned())
         };
-        let own = items("listeners").filter_map(|item| Some(item.split_once("://")?.0.to_owned()));
-        own.chain(items("controller.listener.names")).map(|name| (name.clone(), protocol(&name))).gather()
+        let own = items(keys::LISTENERS.name).filter_map(|item| Some(item.split_once("://")?.0.to_owned()));
+        own.chain(items(keys::CONTROLLER_LISTENER_NAMES.name)).map(|name| (name.clone(), protocol(&name))).gather()
     }
 }
 
@@ -236,7 +236,7 @@ impl Facts {
             "client certificate required",
             &in_file("ssl.client.auth=required"),
             |protocol, settings| {
-                protocol == "SSL" && !settings.text("ssl.client.auth").trim().eq_ignore_ascii_case("required")
+                protocol == "SSL" && !settings.text(keys::SSL_CLIENT_AUTH.name).trim().eq_ignore_ascii_case("required")
             },
         ));
         found
@@ -252,7 +252,7 @@ impl Facts {
                 (settings.text(AUTHORIZER_KEY).trim().is_empty(), format!("{AUTHORIZER_KEY} is not set")),
                 (!is_false(settings.text(OPEN)), format!("{OPEN} is true")),
                 (
-                    settings.text("super.users").split(';').any(is_anonymous),
+                    settings.text(keys::SUPER_USERS.name).split(';').any(is_anonymous),
                     "super.users has User:ANONYMOUS".to_owned(),
                 ),
             ];
@@ -271,7 +271,7 @@ impl Facts {
     fn metrics(&self) -> Vec<Finding> {
         self.on_brokers(|_, settings| {
             let is_off =
-                ["coreline.metrics.listener", "coreline.http.listener"].iter().all(|key| settings.text(key).is_empty());
+                [keys::METRICS_LISTENER.name, keys::HTTP_LISTENER.name].iter().all(|key| settings.text(key).is_empty());
             is_off.then(|| {
                 finding("no metrics and health checks are served", in_file("coreline.metrics.listener=0.0.0.0:9644"))
             })

@@ -3,7 +3,7 @@
 use super::topic_changes::{Mode, check};
 use super::{Admin, check_code, str_bytes};
 use coreline_config::shared_defaults::BrokerDefaults;
-use coreline_config::{Source, in_effect, resource_type};
+use coreline_config::{Source, in_effect, keys, resource_type};
 use coreline_connection::ClientResult;
 use coreline_formats::Error;
 use coreline_formats::cold::{Gather, Order};
@@ -102,7 +102,10 @@ impl Admin<'_> {
 
     /// Returns the `cleanup.policy` of a topic.
     pub fn cleanup_policy(&mut self, topic: &str) -> Result<String, Error> {
-        let policy = self.settings(Kind::Topic, topic)?.into_iter().find(|one| one.name.as_str() == "cleanup.policy");
+        let policy = self
+            .settings(Kind::Topic, topic)?
+            .into_iter()
+            .find(|one| one.name.as_str() == keys::topic::CLEANUP_POLICY.name);
         Ok(policy.map(|policy| key_and_value(&policy).1).unwrap_or_default())
     }
 

@@ -11,10 +11,10 @@
 
 use crate::state::{File, Item, Problem, Settings, State, Topic, is_internal, is_same_value, is_transient};
 use crate::summary::acl_in_words;
-use coreline_config::KeyScope;
 use coreline_config::backup::RESTORING_FROM;
 use coreline_config::racks::MIN_RACKS;
 use coreline_config::topic_protection_and_trash::{GUARDS, is_protected};
+use coreline_config::{KeyScope, keys};
 use coreline_formats::cold::Gather;
 use coreline_security::Acl;
 use coreline_security::acl_binding::{Operation, Permission};
@@ -93,7 +93,8 @@ fn set_values(wanted: &Settings, now: &Settings) -> Edits {
 
 /// A file that was written by hand, or exported from Kafka, lacks these settings, and the files of the nodes may lack them, too.
 fn is_safeguard(key: &str) -> bool {
-    let others = [MIN_RACKS, "min.insync.replicas", "default.replication.factor", "coreline.cluster.balance"];
+    let others =
+        [MIN_RACKS, keys::MIN_INSYNC_REPLICAS.name, keys::DEFAULT_REPLICATION_FACTOR.name, keys::CLUSTER_BALANCE.name];
     GUARDS.contains(&key) || others.contains(&key) || KeyScope::of(key).is_some_and(KeyScope::must_agree)
 }
 

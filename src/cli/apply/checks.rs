@@ -7,8 +7,8 @@ use crate::setting::settings_of_a_broker;
 use coreline_client::topic_changes::Mode;
 use coreline_client::users::random_salt;
 use coreline_client::{Admin, failed_or_not_coreline};
-use coreline_config::Source;
 use coreline_config::changes_that_delete_records::{Changes, Cut, decides};
+use coreline_config::{Source, keys};
 use coreline_connection::{Client, ConnectOptions};
 use coreline_desired_state::lockout_and_exposure_checks::{Rights, User, dormant_denial};
 use coreline_desired_state::plan::{Edits, Plan};
@@ -124,9 +124,10 @@ fn user(cluster: &mut Cluster, named: Option<&Principal>) -> Result<User, Error>
     // A super user may read the settings. Kafka lists those of its authorizer only if they are set, and hides their values.
     if let Some(mut settings) = settings_of_a_broker(&cluster.access) {
         let mut value = |key: &str| settings.remove(key).unwrap_or(Some(String::new()));
-        user.super_users =
-            value("super.users").map(|all| all.split(';').filter_map(|one| Principal::parse(one.trim())).collect());
-        user.is_open = value("allow.everyone.if.no.acl.found").map(|text| text.trim().eq_ignore_ascii_case("true"));
+        user.super_users = value(keys::SUPER_USERS.name)
+            .map(|all| all.split(';').filter_map(|one| Principal::parse(one.trim())).collect());
+        user.is_open =
+            value(keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND.name).map(|text| text.trim().eq_ignore_ascii_case("true"));
     }
     if cluster.is_coreline()? {
         // Only the broker knows what it has made of a certificate or a token, and from which address it sees the client.

@@ -3,12 +3,12 @@
 use super::cluster::Cluster;
 use crate::setting::settings_of_a_broker;
 use coreline_client::Admin;
-use coreline_config::Source;
+use coreline_config::{Source, keys};
 use coreline_desired_state::plan::{Edits, Plan};
 use coreline_formats::Error;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Setting;
 
-pub(super) const KEY: &str = "min.insync.replicas";
+pub(super) const KEY: &str = keys::MIN_INSYNC_REPLICAS.name;
 
 /// Returns what a plan does to the value: nothing, reset it, or set it.
 fn edit_in(edits: Option<&Edits>) -> Option<Option<&str>> {
@@ -53,7 +53,7 @@ pub(super) fn lowered(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<String>,
             let value = |key: &str| number(all.get(key)?.as_deref()?);
             // Where nothing is stored, Coreline gives 2 to new topics with 3 replicas.
             let is_unset = plan.settings.get(KEY).is_some_and(|edit| edit.from.is_none());
-            let follows_factor = is_unset && value("default.replication.factor") >= Some(3);
+            let follows_factor = is_unset && value(keys::DEFAULT_REPLICATION_FACTOR.name) >= Some(3);
             value(KEY).max(follows_factor.then_some(2))
         });
         if let Some(to) = to.and_then(number) {

@@ -6,7 +6,7 @@
 use super::load::is_formatted;
 use crate::log::data_dir::{names, properties_of_any};
 use crate::tune::kernel_text::{Mount, mount_of, mounts};
-use coreline_config::BrokerConfig;
+use coreline_config::{BrokerConfig, keys};
 use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
 use std::collections::{BTreeSet, VecDeque};
@@ -95,7 +95,9 @@ impl Volumes {
             .chain(config.other_dirs())
             .map(|directory| self.absolute(directory))
             .collect();
-        let is_named = ["log.dirs", "log.dir", "metadata.log.dir"].iter().any(|key| config.explicit(key).is_some());
+        let is_named = [keys::LOG_DIRS.name, keys::LOG_DIR.name, keys::METADATA_LOG_DIR.name]
+            .iter()
+            .any(|key| config.explicit(key).is_some());
         let mut places = self.places.clone();
         if !is_named && !places.contains(&self.working_directory) {
             places.push(self.working_directory.clone());
@@ -115,7 +117,7 @@ impl Volumes {
             searched.extend(mounts(self.mounts.as_deref().unwrap_or_default()).filter_map(lasting_mount));
         }
         // Nodes with their own ids may have their directories side by side.
-        let has_own_id = ["node.id", "broker.id"].iter().any(|key| config.explicit(key).is_some());
+        let has_own_id = [keys::NODE_ID.name, keys::BROKER_ID.name].iter().any(|key| config.explicit(key).is_some());
         let is_of_another = |directory: &PathBuf| {
             let is_beside = !searched.contains(directory) && !directory.starts_with(&configured[0]);
             let has_other_id =

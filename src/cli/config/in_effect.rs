@@ -4,7 +4,7 @@ use super::cluster_facts::ClusterFacts;
 use crate::log::data_dir::read_if_there;
 use coreline_cluster::controller::default_replicas::factor_for;
 use coreline_config::shared_defaults::{self, COPY, FILE};
-use coreline_config::{BrokerConfig, Explained, Origin, Setting, explain};
+use coreline_config::{BrokerConfig, Explained, Origin, Setting, explain, keys};
 use coreline_formats::Error;
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ pub(super) fn explained(config: &BrokerConfig, settings: &[Setting]) -> Result<(
     all.extend(from(Origin::Cluster, facts.stored).chain(from(Origin::Broker, facts.stored_for_node)));
     let mut found = explain(config, &all);
     for factor in
-        found.iter_mut().filter(|one| one.key == "default.replication.factor" && one.origin == Origin::Default)
+        found.iter_mut().filter(|one| one.key == keys::DEFAULT_REPLICATION_FACTOR.name && one.origin == Origin::Default)
     {
         factor.value = Some(factor_for(facts.brokers.len()).to_string());
     }

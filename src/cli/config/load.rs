@@ -8,7 +8,7 @@ use crate::log::data_dir::{METADATA, names};
 use coreline_cluster::controller::raft_log::has_log;
 use coreline_config::{
     BrokerConfig, ConfigError, Mistyped, Origin, Override, Property, Setting, VariableSource, add_variables,
-    is_password, is_value_used, read_properties, replace_variables,
+    is_password, is_value_used, keys, read_properties, replace_variables,
 };
 use coreline_formats::cold::Gather;
 use coreline_formats::{Error, failure};
@@ -69,8 +69,9 @@ fn load_on(
     overrides: &[Override],
 ) -> Result<Loaded, Error> {
     let loaded = load_as_given(file, variables, overrides)?;
-    let has_list = loaded.config.as_ref().is_ok_and(|config| config.explicit("log.dirs").is_some());
-    let is_decided = overrides.iter().any(|(key, _)| key == "log.dirs" || key == "log.dir" && !has_list);
+    let has_list = loaded.config.as_ref().is_ok_and(|config| config.explicit(keys::LOG_DIRS.name).is_some());
+    let is_decided =
+        overrides.iter().any(|(key, _)| key == keys::LOG_DIRS.name || key == keys::LOG_DIR.name && !has_list);
     let (false, Ok(config), Some(volumes)) = (is_decided, &loaded.config, volumes) else {
         return Ok(loaded);
     };
@@ -79,7 +80,9 @@ fn load_on(
         Ok(Choice { instead: None, warnings }) => Loaded { of_volumes: warnings, ..loaded },
         Ok(Choice { instead: Some(directory), warnings }) => {
             // Only a node with a single directory gets another one, so its metadata must follow.
-            let keys = ["log.dirs"].into_iter().chain(config.explicit("metadata.log.dir").map(|_| "metadata.log.dir"));
+            let keys = [keys::LOG_DIRS.name]
+                .into_iter()
+                .chain(config.explicit(keys::METADATA_LOG_DIR.name).map(|_| keys::METADATA_LOG_DIR.name));
             let chosen: Vec<Override> = keys.map(|key| (key.to_owned(), directory.display().to_string())).collect();
             Loaded { of_volumes: warnings, ..load_as_given(file, variables, &[overrides, &chosen].concat())? }
         }

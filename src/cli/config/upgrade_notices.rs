@@ -15,9 +15,9 @@ use coreline_security::roles::CLAIM;
 use coreline_security::{Mechanism, acl_mistakes, keyring};
 use std::os::unix::fs::PermissionsExt;
 
-const FACTOR: &str = "default.replication.factor";
-const MIN_IN_SYNC: &str = "min.insync.replicas";
-const MIRROR_PATHS: &str = "coreline.mirror.allowed.paths";
+const FACTOR: &str = keys::DEFAULT_REPLICATION_FACTOR.name;
+const MIN_IN_SYNC: &str = keys::MIN_INSYNC_REPLICAS.name;
+const MIRROR_PATHS: &str = keys::MIRROR_ALLOWED_PATHS.name;
 /// The most topics, ACLs or mirrors that a change names.
 const NAMED_MAX: usize = 10;
 const FOR_ALL: &str = "compressed batches are always validated, which takes CPU, and commands refuse to lose or expose records in \

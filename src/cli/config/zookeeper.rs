@@ -4,7 +4,7 @@
 //! records that a producer has written through another bootstrap server.
 
 use crate::config::load::is_formatted;
-use coreline_config::BrokerConfig;
+use coreline_config::{BrokerConfig, keys};
 use coreline_formats::{Error, failure};
 
 /// A value above 1 in any of these shows that there are other brokers.
@@ -25,7 +25,7 @@ const ADVICE: &str = "For a single broker, remove zookeeper.connect (KAFKA_ZOOKE
 /// The node is new, and its settings were written for several brokers. One that has records must go on serving them.
 pub(crate) fn check(config: &BrokerConfig) -> Result<Option<String>, Error> {
     let names_zookeeper = config.unused.iter().any(|unused| unused.key == "zookeeper.connect");
-    if !names_zookeeper || config.explicit("process.roles").is_some() || !config.quorum.is_alone() {
+    if !names_zookeeper || config.explicit(keys::PROCESS_ROLES.name).is_some() || !config.quorum.is_alone() {
         return Ok(None);
     }
     if let Some(sign) = sign_of_other_brokers(config).filter(|_| !is_formatted(&config.data_dir)) {

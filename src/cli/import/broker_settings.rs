@@ -14,15 +14,15 @@ use coreline_client::in_words::printable;
 use coreline_cluster::controller::format::NewFile;
 use coreline_cluster::controller::{ConfigResource, MetadataRecord};
 use coreline_config::shared_defaults::{self, BrokerDefaults};
-use coreline_config::{AUTHORIZER_KEY, AlterOperation, Scope, alter, backup, racks, read_properties};
+use coreline_config::{AUTHORIZER_KEY, AlterOperation, Scope, alter, backup, keys, racks, read_properties};
 use coreline_formats::cold::Gather;
 use coreline_formats::log::index::{TIME_ENTRY_LEN, TimeEntry, valid_time_index};
 use coreline_formats::log::segment::{FileKind, parse_file_name};
 use coreline_formats::{Error, failure};
 use std::path::Path;
 
-const RETENTION: &str = "log.retention.ms";
-const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
+const RETENTION: &str = keys::LOG_RETENTION_MS.name;
+const OFFSETS_RETENTION: &str = keys::OFFSETS_RETENTION_MINUTES.name;
 const DEFAULT_RETENTION_MS: i64 = 7 * DAY_MS;
 /// The new node has neither an object store nor racks yet.
 const NOT_STORED: [&str; 2] = [backup::INTERVAL, racks::MIN_RACKS];
@@ -57,10 +57,10 @@ impl BrokerSettings {
         found.left_out.push(note);
         let would_shrink = |topic: &PlannedTopic| {
             let own = settings_of_topic(&topic.name, kafka, &args.topic_settings);
-            let deletes = own.get("cleanup.policy").is_none_or(|policy| policy.contains("delete"));
+            let deletes = own.get(keys::topic::CLEANUP_POLICY.name).is_none_or(|policy| policy.contains("delete"));
             let mut partitions = topic.partitions.iter().filter_map(|partition| partition.files.as_ref());
             deletes
-                && !own.contains_key("retention.ms")
+                && !own.contains_key(keys::topic::RETENTION_MS.name)
                 && partitions
                     .any(|files| oldest_segment_ms(&files.path).is_some_and(|ms| ms < now_ms - DEFAULT_RETENTION_MS))
         };

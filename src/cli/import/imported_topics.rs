@@ -6,6 +6,7 @@
 use super::kafka_directory::{Gap, KafkaDirectory, PartitionFiles};
 use super::kafka_metadata::{KafkaMetadata, KafkaPartition, OF_TOPIC};
 use crate::table::joined;
+use coreline_config::keys;
 use coreline_formats::cold::Order;
 use coreline_formats::ids::{LeaderEpoch, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -86,7 +87,7 @@ impl Plan {
         let mut taken = BTreeSet::new();
         for topic in expected.iter().filter(|topic| topic.name != LEFT_OUT[1]) {
             let settings = metadata.map(|metadata| metadata.settings_of(OF_TOPIC, topic.name)).unwrap_or_default();
-            if settings.get("remote.storage.enable").is_some_and(|value| value == "true") {
+            if settings.get(keys::topic::REMOTE_STORAGE_ENABLE.name).is_some_and(|value| value == "true") {
                 plan.losses.push(format!("{}: records that are only in remote storage are not copied", topic.name));
             }
             let is_compacted = is_compacted(topic.name);

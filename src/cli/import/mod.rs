@@ -44,7 +44,7 @@ use coreline_client::users::random_salt;
 use coreline_cluster::controller::MetadataRecord;
 use coreline_cluster::controller::meta_properties::{MetaProperties, new_id};
 use coreline_cluster::controller::security::SecurityChange;
-use coreline_config::BrokerConfig;
+use coreline_config::{BrokerConfig, keys};
 use coreline_formats::cold::Gather;
 use coreline_formats::ids::{BrokerId, TopicId};
 use coreline_formats::{Error, failure};
@@ -133,7 +133,7 @@ pub(crate) fn run(args: &ImportArgs) -> Result<String, Error> {
     let new_topic_id = || TopicId(Builder::from_random_bytes(random_bytes()).into_uuid());
     let is_compacted = |topic: &str| {
         let settings = settings_of_topic(topic, kafka.as_ref(), &args.topic_settings);
-        settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
+        settings.get(keys::topic::CLEANUP_POLICY.name).is_some_and(|policy| policy.contains("compact"))
     };
     let mut plan = Plan::new(&directories, kafka.as_ref(), is_compacted, new_topic_id);
     check_topics(&args.topic_settings, &plan)?;

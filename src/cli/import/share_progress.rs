@@ -14,6 +14,7 @@ use coreline_formats::ids::{LeaderEpoch, Offset};
 use coreline_formats::log::batch::{self, BatchBuilder, RecordBatchHeader};
 use coreline_formats::log::compression::DECOMPRESSED_BYTES_MAX;
 use coreline_formats::log::segment::{FileKind, file_name};
+use coreline_formats::protocol::topic_name::OFFSETS_TOPIC;
 use coreline_formats::{Error, failure};
 use coreline_node::coordinator::partition_of_id::partition_of;
 use coreline_share_groups::kafka_state::{KafkaState, Translated};
@@ -21,8 +22,6 @@ use std::collections::BTreeMap;
 use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::path::Path;
-
-const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// Writes the progress into the partitions that `jobs` have copied. Returns what is lost.
 pub(super) fn carry_over(plan: &Plan, jobs: &[Job<'_>]) -> Result<Vec<String>, Error> {

@@ -5,6 +5,7 @@ use coreline_client::reassignments::Reassignment;
 use coreline_client::{Admin, check_code};
 use coreline_cluster::controller::elections::ElectionSettings;
 use coreline_cluster::controller::{BrokerList, InSyncRule, PartitionImage, RackSettings};
+use coreline_config::keys;
 use coreline_config::racks::MIN_RACKS;
 use coreline_connection::Client;
 use coreline_formats::Error;
@@ -58,7 +59,11 @@ impl Minimums {
     /// Returns the minimums of a topic with these settings.
     pub(super) fn of_topic(&self, own: &[(String, String)]) -> ElectionSettings {
         let racks = RackSettings { min: minimum(own, MIN_RACKS), cap: self.cap, keeps: false };
-        ElectionSettings { min_in_sync: minimum(own, "min.insync.replicas"), racks, ..ElectionSettings::default() }
+        ElectionSettings {
+            min_in_sync: minimum(own, keys::topic::MIN_INSYNC_REPLICAS.name),
+            racks,
+            ..ElectionSettings::default()
+        }
     }
 
     pub(super) fn standing(

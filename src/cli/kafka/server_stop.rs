@@ -3,6 +3,7 @@
 use super::{ToolResult, print};
 use crate::client_config::read_properties;
 use clap::Parser;
+use coreline_config::keys;
 use coreline_formats::cold::Order;
 use coreline_formats::failure;
 use rustix::process::{Pid, Signal, getuid, kill_process};
@@ -39,11 +40,14 @@ struct RunningNode {
 
 impl RunningNode {
     fn id(&self) -> &str {
-        self.settings.get("node.id").or_else(|| self.settings.get("broker.id")).map_or("1", |id| id.trim())
+        self.settings
+            .get(keys::NODE_ID.name)
+            .or_else(|| self.settings.get(keys::BROKER_ID.name))
+            .map_or("1", |id| id.trim())
     }
 
     fn is_wanted(&self, args: &Args) -> bool {
-        let roles = self.settings.get("process.roles").map_or("broker,controller", String::as_str);
+        let roles = self.settings.get(keys::PROCESS_ROLES.name).map_or("broker,controller", String::as_str);
         match (&args.node_id, &args.process_role) {
             (Some(id), _) => self.id() == id,
             (None, Some(wanted)) => roles.trim() == wanted || roles.split(',').any(|role| role.trim() == wanted),

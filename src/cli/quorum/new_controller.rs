@@ -10,7 +10,7 @@ use coreline_client::quorum::NewVoter;
 use coreline_cluster::controller::NamedAddress;
 use coreline_cluster::controller::raft_log::has_log;
 use coreline_cluster::controller::voters::parse_directory_id;
-use coreline_config::{BrokerConfig, ConfigError, Endpoint, Setting};
+use coreline_config::{BrokerConfig, ConfigError, Endpoint, Setting, keys};
 use coreline_formats::{Error, failure};
 use std::path::Path;
 
@@ -60,15 +60,18 @@ fn metadata_directory(settings: &[Setting]) -> Option<String> {
         let text = settings.iter().rfind(|setting| setting.key == key)?.value.trim();
         (!text.is_empty()).then_some(text)
     };
-    let first = value("log.dirs").or_else(|| value("log.dir")).and_then(|all| all.split(',').next()).map(str::trim);
+    let first = value(keys::LOG_DIRS.name)
+        .or_else(|| value(keys::LOG_DIR.name))
+        .and_then(|all| all.split(',').next())
+        .map(str::trim);
     let is_ours = |directory: &str| names(&Path::new(directory).join(METADATA)).is_ok_and(|files| has_log(&files));
-    let own = value("metadata.log.dir").filter(|_| !first.is_some_and(is_ours));
+    let own = value(keys::METADATA_LOG_DIR.name).filter(|_| !first.is_some_and(is_ours));
     own.or(first).map(str::to_owned)
 }
 
 fn new_voter(config: &BrokerConfig) -> Result<NewVoter, Error> {
     let not_valid = |what: &str| failure!("{what}. Is this a valid controller configuration file?");
-    if config.explicit("node.id").or(config.explicit("broker.id")).is_none() {
+    if config.explicit(keys::NODE_ID.name).or(config.explicit(keys::BROKER_ID.name)).is_none() {
         return Err(not_valid("node.id not found in configuration file"));
     }
     if !config.quorum.is_controller {

@@ -3,11 +3,11 @@
 use super::Restore;
 use coreline_backup::backed_up_broker_settings::{self, Defaults};
 use coreline_cluster::controller::format::NewFile;
-use coreline_config::{AUTHORIZER_KEY, BrokerConfig, broker_key, shared_defaults};
+use coreline_config::{AUTHORIZER_KEY, BrokerConfig, broker_key, keys, shared_defaults};
 use coreline_formats::cold::Gather;
 use std::collections::BTreeMap;
 
-const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
+const OFFSETS_RETENTION: &str = keys::OFFSETS_RETENTION_MINUTES.name;
 
 /// Returns those settings with their old values.
 pub(super) fn lacking(restore: &Restore, config: &BrokerConfig) -> Defaults {

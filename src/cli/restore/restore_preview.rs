@@ -11,7 +11,7 @@ use coreline_client::{grouped, now_ms};
 use coreline_cluster::controller::credential_encryption::{Credential, credentials};
 use coreline_cluster::controller::{RackSettings, TopicImage};
 use coreline_cluster::settings::topic_config;
-use coreline_config::BrokerConfig;
+use coreline_config::{BrokerConfig, keys};
 use coreline_formats::Error;
 use coreline_formats::cold::Gather;
 use coreline_formats::ids::PartitionId;
@@ -241,12 +241,15 @@ impl Survey {
 
     fn add_unknown_defaults(&mut self, Restore { new, .. }: &Restore, config: &BrokerConfig) {
         let inherits = |topic: &TopicImage| {
-            !topic.internal && ["retention.ms", "retention.bytes"].iter().any(|key| !topic.configs.contains_key(*key))
+            !topic.internal
+                && [keys::topic::RETENTION_MS.name, keys::topic::RETENTION_BYTES.name]
+                    .iter()
+                    .any(|key| !topic.configs.contains_key(*key))
         };
         let topics: Vec<&str> = new.topics().filter(|topic| inherits(topic)).map(|topic| &*topic.name).collect();
         let now = backed_up_broker_settings::effective(config, new);
-        let shown =
-            ["log.retention.ms", "log.retention.bytes", "log.cleanup.policy"].map(|key| format!("{key}={}", now[key]));
+        let shown = [keys::LOG_RETENTION_MS.name, keys::LOG_RETENTION_BYTES.name, keys::LOG_CLEANUP_POLICY.name]
+            .map(|key| format!("{key}={}", now[key]));
         if !topics.is_empty() {
             self.warnings.push(format!(
                 "the backup does not have the settings of the old brokers. Check that {} will not delete records of: {}",

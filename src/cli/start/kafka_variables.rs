@@ -5,7 +5,7 @@ use super::join::may_join;
 use crate::config::load::environment;
 use crate::log::data_dir::properties;
 use crate::storage::format_new;
-use coreline_config::{BROKER_KEYS, BrokerConfig, key_of_variable};
+use coreline_config::{BROKER_KEYS, BrokerConfig, key_of_variable, keys};
 use coreline_formats::{Error, failure};
 
 /// The id of the cluster to which a new data directory will belong.
@@ -19,7 +19,7 @@ pub(super) const FORMAT_ADVICE: &str = "For a new cluster, set the variable CLUS
 /// Logs a warning if there are variables that would be settings.
 pub(super) fn warn_of(config: &BrokerConfig) {
     // With a provider, the file may have them as `${env:KAFKA_…}`.
-    if config.explicit("config.providers").is_some() {
+    if config.explicit(keys::CONFIG_PROVIDERS.name).is_some() {
         return;
     }
     let names = of_settings(environment().into_iter().map(|(name, _)| name));

@@ -7,6 +7,7 @@ use crate::setting::settings_of_a_broker;
 use crate::table::shell_word;
 use coreline_client::acls::{Entry, Pattern, Resource};
 use coreline_client::{Admin, ClusterAccess, error_reason};
+use coreline_config::keys;
 use coreline_connection::Client;
 use coreline_formats::Error;
 use coreline_formats::cold::Gather;
@@ -16,7 +17,7 @@ use coreline_security::acl_binding::{Operation, Permission, ResourceKind, WILDCA
 use std::collections::BTreeSet;
 use std::iter::once;
 
-const OPEN_WITHOUT_ACLS: &str = "allow.everyone.if.no.acl.found";
+const OPEN_WITHOUT_ACLS: &str = keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND.name;
 
 /// Returns a sentence for each restriction that a topic loses when it gets the name `to`. `backed_up` are the ACLs of its backup.
 ///

@@ -6,16 +6,17 @@ use super::brokers::{Brokers, change_settings};
 use super::plan::Replicas;
 use crate::groups::TopicPartition;
 use crate::settings::Kind;
+use coreline_config::keys;
 use coreline_connection::Client;
 use coreline_formats::Error;
 use coreline_formats::cold::Gather;
 use std::collections::{BTreeMap, BTreeSet};
 
-const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
-const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
-const LEADER_RATE: &str = "leader.replication.throttled.rate";
-const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
-const DIRECTORY_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+const LEADER_REPLICAS: &str = keys::topic::LEADER_REPLICATION_THROTTLED_REPLICAS.name;
+const FOLLOWER_REPLICAS: &str = keys::topic::FOLLOWER_REPLICATION_THROTTLED_REPLICAS.name;
+const LEADER_RATE: &str = keys::LEADER_REPLICATION_THROTTLED_RATE.name;
+const FOLLOWER_RATE: &str = keys::FOLLOWER_REPLICATION_THROTTLED_RATE.name;
+const DIRECTORY_RATE: &str = keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND.name;
 /// The limits on copies between brokers, and those together with the limit on moves between the disks of a broker.
 pub const COPY_RATES: [&str; 2] = [LEADER_RATE, FOLLOWER_RATE];
 pub const ALL_RATES: [&str; 3] = [LEADER_RATE, FOLLOWER_RATE, DIRECTORY_RATE];

@@ -17,6 +17,7 @@ use coreline_client::topic_partitions::names_with_prefix;
 use coreline_client::transactions::Transactions;
 use coreline_client::{Admin, ClusterAccess, error_reason, now_ms, str_bytes};
 use coreline_cluster::controller::features::FORMAT_VERSION;
+use coreline_config::keys;
 use coreline_connection::{
     Cause, Compression, NewRecord, OffsetSpec, ProduceOptions, ProduceRefusal, ProducerSequence,
 };
@@ -43,7 +44,7 @@ const NO_TRANSACTION: Duration = Duration::from_secs(10);
 const REPLICAS_MAX: usize = 3;
 /// `max.message.bytes` of the topic. Schemas of other registries may be larger than new ones.
 const MESSAGE_BYTES_MAX: &str = "8388608";
-const POLICY: &str = "cleanup.policy";
+const POLICY: &str = keys::topic::CLEANUP_POLICY.name;
 
 /// Returns the topics, with the offsets 0.
 pub(super) fn find_topics(leaders: &mut Leaders) -> Result<Position, Error> {
@@ -149,7 +150,8 @@ impl From<Error> for NotMade {
 /// Makes a topic. Another node may be faster.
 fn create_topic(access: &ClusterAccess, name: &str, brokers: usize) -> Result<(), NotMade> {
     let replicas = i16::try_from(brokers.clamp(1, REPLICAS_MAX)).unwrap_or(1);
-    let settings = required_settings(name).iter().copied().chain([("max.message.bytes", MESSAGE_BYTES_MAX)]);
+    let settings =
+        required_settings(name).iter().copied().chain([(keys::topic::MAX_MESSAGE_BYTES.name, MESSAGE_BYTES_MAX)]);
     let client = &mut access.connect().map_err(not_stored)?;
     let made = Admin::new(client).create_equal_topics(&[name.to_owned()], (1, replicas), settings, Mode::Apply)?.pop();
     let made = made.ok_or_else(|| not_stored("the CreateTopics response does not have the topic"))?;

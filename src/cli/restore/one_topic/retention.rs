@@ -5,6 +5,7 @@ use super::source::Source;
 use crate::restore::{REQUESTS_AT_ONCE, expired_before};
 use coreline_client::in_words::{bytes, counted};
 use coreline_client::now_ms;
+use coreline_config::keys;
 use coreline_formats::Error;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
@@ -18,10 +19,10 @@ pub(super) struct Expiry {
 impl Expiry {
     /// Applies the effective settings of the new topic.
     pub(super) async fn of(sources: &[Source<'_>], settings: &Settings) -> Result<Self, Error> {
-        let deletes = settings.get("cleanup.policy").is_some_and(|policy| policy.contains("delete"));
+        let deletes = settings.get(keys::topic::CLEANUP_POLICY.name).is_some_and(|policy| policy.contains("delete"));
         let limit = |key: &str| settings.get(key)?.trim().parse::<i64>().ok().filter(|limit| deletes && *limit >= 0);
         let mut expiry = Self { offsets: vec![0; sources.len()], warnings: Vec::new() };
-        if let Some(retention_ms) = limit("retention.ms") {
+        if let Some(retention_ms) = limit(keys::topic::RETENTION_MS.name) {
             let time_ms = now_ms().saturating_sub(retention_ms);
             let count = async |source: &Source<'_>| source.first_since(time_ms).await.map(|first| first - source.start);
             expiry.offsets = stream::iter(sources).map(count).buffered(REQUESTS_AT_ONCE).try_collect().await?;
@@ -37,7 +38,7 @@ impl Expiry {
                 )
             }));
         }
-        if let Some(limit) = limit("retention.bytes") {
+        if let Some(limit) = limit(keys::topic::RETENTION_BYTES.name) {
             let excess: u64 = sources.iter().map(|source| source.bytes().saturating_sub(limit.unsigned_abs())).sum();
             expiry.warnings.extend((excess > 0).then(|| {
                 let excess = bytes(excess);

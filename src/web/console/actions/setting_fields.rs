@@ -10,7 +10,7 @@
 use crate::answer::Refusal;
 use crate::console::settings::Setting;
 use crate::request::Params;
-use coreline_config::{Definition, Kind, Rule, TOPIC_KEYS};
+use coreline_config::{Definition, Kind, Rule, TOPIC_KEYS, keys};
 use maud::{Html, html};
 
 type Units = &'static [(&'static str, i64)];
@@ -18,8 +18,13 @@ type Units = &'static [(&'static str, i64)];
 const TIMES: Units = &[("ms", 1), ("seconds", 1000), ("minutes", 60_000), ("hours", 3_600_000), ("days", 86_400_000)];
 const SIZES: Units = &[("bytes", 1), ("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30), ("TiB", 1 << 40)];
 /// The settings that are always shown.
-const COMMON: [&str; 5] =
-    ["cleanup.policy", "retention.ms", "retention.bytes", "max.message.bytes", "min.insync.replicas"];
+const COMMON: [&str; 5] = [
+    keys::topic::CLEANUP_POLICY.name,
+    keys::topic::RETENTION_MS.name,
+    keys::topic::RETENTION_BYTES.name,
+    keys::topic::MAX_MESSAGE_BYTES.name,
+    keys::topic::MIN_INSYNC_REPLICAS.name,
+];
 
 fn units_of(key: &str) -> Units {
     match key.rsplit('.').next() {
