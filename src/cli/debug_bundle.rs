@@ -149,13 +149,10 @@ pub(crate) fn run(args: &DebugBundleArgs) -> Result<String, Error> {
         let _ = std::fs::remove_file(&path);
         format!("cannot write {}: {cause}", path.display())
     })?;
-    if args.common.json {
-        (manifest["file"], manifest["bytes"]) = (json!(path.display().to_string()), json!(size));
-        return Ok(format!("{manifest}\n"));
-    }
+    (manifest["file"], manifest["bytes"]) = (json!(path.display().to_string()), json!(size));
     let mut out = format!("Wrote {} ({}) for {}.\n", path.display(), bytes(size), counted(ids.len(), "node"));
     bundle.missing.iter().for_each(|missing| _ = writeln!(out, "Missing: {}", printable(missing)));
-    Ok(out)
+    Ok(crate::json_or_text(args.common.json, manifest, out))
 }
 
 fn impatient(options: &ConnectOptions) -> ConnectOptions {

@@ -46,9 +46,6 @@ pub(crate) fn run(common: &CommonArgs, args: &DiscardArgs, of_transactions: bool
         let whose = args.id.as_deref().map_or_else(|| "without an id".to_owned(), |id| format!("of {}", printable(id)));
         return Err(failure!("there is no unreadable record {whose}; `coreline status` names those that there are"));
     }
-    if common.json {
-        return Ok(format!("{}\n", json!({ "id": args.id, "discarded": records })));
-    }
     let next_step = match (&args.id, of_transactions) {
         (None, _) => "",
         (Some(_), true) => "Its last transaction may hang: look for it with `coreline transaction find-hanging`.\n",
@@ -56,5 +53,5 @@ pub(crate) fn run(common: &CommonArgs, args: &DiscardArgs, of_transactions: bool
             "Before you start its consumers, set the positions that it lacks with `coreline group reset`.\n"
         }
     };
-    Ok(done + next_step)
+    Ok(crate::json_or_text(common.json, json!({ "id": args.id, "discarded": records }), done + next_step))
 }

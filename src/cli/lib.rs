@@ -279,10 +279,10 @@ fn run(command: Command) -> ExitCode {
         Command::Dev(args) => return dev::run(&args),
         Command::Config(args) => return config::run(&args),
         Command::Log(args) => return log::run(&args),
-        Command::Status(args) => return status::run(&args),
-        Command::LogLevel(args) => return log_level::run(&args),
-        Command::SelfTest(args) => return self_test::run(&args),
-        Command::Tune(args) => return tune::run(&args),
+        Command::Status(args) => return finish(status::run(&args)),
+        Command::LogLevel(args) => return finish_with_problems(log_level::run(&args)),
+        Command::SelfTest(args) => return finish(terminal::with_clock(None, || self_test::run(&args))),
+        Command::Tune(args) => return finish(tune::run(&args)),
         Command::Tier(args) => return tier::run(&args),
         Command::Backup(args) => return backup::run(&args),
         Command::Apply(args) => return apply::run(&args),
@@ -314,7 +314,7 @@ fn run(command: Command) -> ExitCode {
         Command::Latency(args) => latency::run(&args),
         Command::Produce(args) => produce::run(&args),
         Command::Consume(args) => consume::run(&args),
-        Command::Schema(args) => return schema::run(&args),
+        Command::Schema(args) => return finish(schema::run(&args)),
         Command::Registry(args) => registry::run(&args),
         Command::Import(args) => import::run(&args),
         Command::Tls(args) => tls::run(&args),
@@ -322,6 +322,11 @@ fn run(command: Command) -> ExitCode {
         Command::Bench(args) => bench::run(args),
     };
     finish(done.map(|text| (text, true)))
+}
+
+/// Returns the output of a command in the form that the user has asked for. It suits output that is cheap to make in both.
+fn json_or_text(as_json: bool, json: serde_json::Value, text: String) -> String {
+    if as_json { format!("{json}\n") } else { text }
 }
 
 /// Prints the output of a command, or why it has failed. With `false` beside the output, the exit code is 1, too: the

@@ -11,7 +11,6 @@ use coreline_formats::Error;
 use coreline_formats::cold::Gather;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::ExitCode;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -49,16 +48,13 @@ fn parse_change(text: &str) -> Result<(String, String), Error> {
 /// The level of each logger.
 type Levels = BTreeMap<String, String>;
 
-/// Runs the command. It prints the levels after the change.
-pub(crate) fn run(args: &LogLevelArgs) -> ExitCode {
-    let nodes = args.common.access(TIMEOUT).and_then(|access| brokers(&access, &args.broker));
-    crate::finish_with_problems(nodes.map(|mut nodes| {
-        let results = on_each(&mut nodes, |node| change_and_describe(node, args));
-        let results: Vec<(i32, Result<Levels, Error>)> = nodes.iter().map(|node| node.id).zip(results).collect();
-        let problems =
-            results.iter().filter_map(|(id, result)| Some(format!("broker {id}: {}", result.as_ref().err()?)));
-        (if args.common.json { to_json(&results) } else { to_text(&results) }, problems.collect())
-    }))
+/// Runs the command. Returns the levels after the change, and why brokers have not told them.
+pub(crate) fn run(args: &LogLevelArgs) -> Result<(String, Vec<String>), Error> {
+    let mut nodes = brokers(&args.common.access(TIMEOUT)?, &args.broker)?;
+    let results = on_each(&mut nodes, |node| change_and_describe(node, args));
+    let results: Vec<(i32, Result<Levels, Error>)> = nodes.iter().map(|node| node.id).zip(results).collect();
+    let problems = results.iter().filter_map(|(id, result)| Some(format!("broker {id}: {}", result.as_ref().err()?)));
+    Ok((if args.common.json { to_json(&results) } else { to_text(&results) }, problems.collect()))
 }
 
 fn change_and_describe(node: &mut NodeClient, args: &LogLevelArgs) -> Result<Levels, Error> {

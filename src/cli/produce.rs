@@ -123,12 +123,9 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<String, Error> {
         }))
     };
     send_lines(&mut sender, LINGER, LoneCr::EndsLineWithoutLf, parse, || {})?;
-    Ok(if args.common.json {
-        format!("{}\n", json!({ "topic": args.topic, "records": sender.sent }))
-    } else {
-        // Plural even for 1 record: scripts written against released versions match this line.
-        format!("{} records sent to {}\n", sender.sent, args.topic)
-    })
+    // Plural even for 1 record: scripts written against released versions match this line.
+    let text = format!("{} records sent to {}\n", sender.sent, args.topic);
+    Ok(crate::json_or_text(args.common.json, json!({ "topic": args.topic, "records": sender.sent }), text))
 }
 
 /// Checks each line of the input, and counts the records.
@@ -156,11 +153,9 @@ fn preview(args: &ProduceArgs, mut client: Client) -> Result<String, Error> {
         }
         records += 1;
     }
-    if args.common.json {
-        return Ok(format!("{}\n", json!({ "topic": topic, "records": records })));
-    }
     let missing = if partitions.is_none() { ", which the broker would have to create" } else { "" };
-    Ok(format!("would send {} to {topic}{missing}\n", counted(records, "record")))
+    let text = format!("would send {} to {topic}{missing}\n", counted(records, "record"));
+    Ok(crate::json_or_text(args.common.json, json!({ "topic": topic, "records": records }), text))
 }
 
 /// A flag takes precedence over the client settings, and those over the flag's default.

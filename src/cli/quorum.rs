@@ -129,18 +129,13 @@ fn check_new_voter(quorum: &Quorum, NewVoter { id, directory, .. }: &NewVoter) -
 }
 
 fn changed(node: i32, votes: bool, note: Option<&str>, dry_run: DryRun, as_json: bool) -> String {
-    if as_json {
-        return format!("{}\n", json!({ "node": node, "votes": votes, "note": note }));
-    }
-    let note = note.map(|note| format!("{note}\n")).unwrap_or_default();
-    format!(
-        "node {node} {}\n{note}",
-        if votes {
-            dry_run.words("is now a voter", "would be a voter")
-        } else {
-            dry_run.words("is no longer a voter", "would no longer be a voter")
-        }
-    )
+    let change = if votes {
+        dry_run.words("is now a voter", "would be a voter")
+    } else {
+        dry_run.words("is no longer a voter", "would no longer be a voter")
+    };
+    let text = format!("node {node} {change}\n{}", note.map(|note| format!("{note}\n")).unwrap_or_default());
+    crate::json_or_text(as_json, json!({ "node": node, "votes": votes, "note": note }), text)
 }
 
 fn to_text(quorum: &Quorum) -> String {

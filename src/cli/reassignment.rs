@@ -150,11 +150,8 @@ pub(crate) fn run(args: &ReassignmentArgs) -> Result<String, Error> {
             }
             dry_run.or_else(|| throttles::clear(client, &brokers, &replicas, &throttles::COPY_RATES, |_| {}))?;
             let verb = dry_run.words("removed", "would remove");
-            Ok(if as_json {
-                format!("{}\n", json!({ "topics": topics }))
-            } else {
-                lines([format!("{verb} the throttles of all brokers, and of {}", topics.join(", "))])
-            })
+            let text = lines([format!("{verb} the throttles of all brokers, and of {}", topics.join(", "))]);
+            Ok(crate::json_or_text(as_json, json!({ "topics": topics }), text))
         }
     }
 }

@@ -114,15 +114,13 @@ pub(crate) fn run(args: &RoleArgs) -> Result<String, Error> {
         admin.alter_role(role, some, adds, dry_run.mode())?;
     }
     note_if_disabled(&described);
-    if args.common.json {
-        return Ok(format!("{}\n", json!({ "name": role, "users": users })));
-    }
     let (done, direction) = if adds {
         (dry_run.words("Added", "Would add"), "to")
     } else {
         (dry_run.words("Removed", "Would remove"), "from")
     };
-    Ok(format!("{done} {} {direction} role {}.\n", printable(&joined(users, "; ")), printable(role)))
+    let text = format!("{done} {} {direction} role {}.\n", printable(&joined(users, "; ")), printable(role));
+    Ok(crate::json_or_text(args.common.json, json!({ "name": role, "users": users }), text))
 }
 
 fn listed(members: Vec<(String, String)>, as_json: bool) -> String {

@@ -20,7 +20,6 @@ use serde_json::{Value, json};
 use std::io::Read;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 use std::time::Duration;
 use tokio::runtime::Runtime;
 
@@ -231,13 +230,8 @@ impl Registry {
     }
 }
 
-/// Runs the command. The exit code is 1 if it failed, or if a schema does not fit.
-pub(crate) fn run(args: &SchemaArgs) -> ExitCode {
-    crate::finish(execute(args))
-}
-
-/// Returns the output, and whether the answer is a good one.
-fn execute(args: &SchemaArgs) -> Result<(String, bool), Error> {
+/// Runs the command. Returns the output, and false if a schema does not fit.
+pub(crate) fn run(args: &SchemaArgs) -> Result<(String, bool), Error> {
     let options = args.common.options(TIMEOUT)?;
     // It reads all schemas first.
     let mut registry = with_clock(None, || Registry::open(&args.common.bootstrap_server, options))?;

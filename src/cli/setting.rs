@@ -106,18 +106,16 @@ pub(crate) fn run(args: &SettingArgs) -> Result<String, Error> {
     if args.broker.is_none() {
         note_own_values(&mut nodes, &keys);
     }
-    if args.common.json {
-        return Ok(format!("{}\n", json!({ "broker": args.broker, "keys": keys })));
-    }
     let whom = args.broker.map_or_else(|| "all brokers".to_owned(), |id| format!("broker {id}"));
-    Ok(lines(changes.iter().map(|(key, value)| {
+    let text = lines(changes.iter().map(|(key, value)| {
         let echo = match value.as_deref().and_then(|value| setting_in_words(key, value)) {
             _ if unused.iter().any(|unused| unused.key == *key) => ", where it has no effect".to_owned(),
             Some(words) => format!(": {words}"),
             None => String::new(),
         };
         format!("{verb} {key} for {whom}{echo}")
-    })))
+    }));
+    Ok(crate::json_or_text(args.common.json, json!({ "broker": args.broker, "keys": keys }), text))
 }
 
 /// Objects to settings that would be stored, and have no effect.
@@ -221,9 +219,6 @@ fn list(nodes: &mut [NodeClient], keys: &[String], all: bool, as_json: bool) -> 
         return Err(problems.join("; ").into());
     }
     problems.iter().for_each(|problem| super::print_error(problem));
-    Ok(if as_json {
-        format!("{}\n", Value::from(objects))
-    } else {
-        table(&["Broker", "Setting", "Source", "Value"], 0..0, &rows)
-    })
+    let text = table(&["Broker", "Setting", "Source", "Value"], 0..0, &rows);
+    Ok(crate::json_or_text(as_json, Value::from(objects), text))
 }

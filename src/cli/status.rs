@@ -26,7 +26,6 @@ use coreline_formats::protocol::balance::{DescribeBalanceResponse, Scope};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::process::ExitCode;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,68 +51,61 @@ pub(crate) struct StatusArgs {
     production: bool,
 }
 
-/// Runs the command. The exit code is 0 if the cluster works.
-pub(crate) fn run(args: &StatusArgs) -> ExitCode {
-    crate::finish(match gather(args) {
-        Ok(mut status) => {
-            let racks = match racks(args, &status) {
-                Ok(racks) => racks,
-                Err(why) => return crate::finish(Err(why)),
-            };
-            let report = racks.as_ref().and_then(|racks| racks.as_ref().ok());
-            status.has_too_few_racks = report.is_some_and(|report| !report.is_healthy());
-            let found = findings::of(&status);
-            let is_healthy = findings::is_healthy(&found);
-            let mut sections = findings::manual_sections(&found);
-            let production = match args.production.then(|| args.common.access(TIMEOUT)).transpose() {
-                Ok(access) => access.map(|access| Checklist::gather(&status, &access)),
-                Err(why) => return crate::finish(Err(why)),
-            };
-            let is_ready = production.as_ref().is_none_or(Checklist::passes);
-            sections.extend((!is_ready).then_some("production.md#checklist"));
-            let colours = has_colours(&std::io::stdout());
-            let balance = balance(args, &status);
-            let options = args.common.options(TIMEOUT);
-            let advice =
-                options.as_ref().map(|options| CoreAdvice::gather(&status.brokers, options)).unwrap_or_default();
-            let policies = options.as_ref().map(|options| PolicyViolations::gather(&status.brokers, options));
-            let policies = policies.unwrap_or_default();
-            let backup = options.as_ref().ok().and_then(|options| LastBackup::gather(&status.brokers, options));
-            let defaults = &status.settings;
-            let text = if args.common.json {
-                let mut all = to_json(&status);
-                all["backup"] = backup.as_ref().map(LastBackup::to_json).into();
-                all["balance"] = balance.as_ref().map(output::to_json).into();
-                all["core_advice"] = advice.to_json();
-                all["manual"] = sections.into();
-                all["policies"] = policies.to_json();
-                all["production"] = production.as_ref().map(Checklist::to_json).into();
-                all["racks"] = report.map(RackReport::to_json).into();
-                all["racks_error"] = racks.and_then(Result::err).map(Error::into_message).into();
-                all["settings"] = defaults.to_json();
-                format!("{all}\n")
-            } else {
-                let balance = labelled("balance", balance.iter().flat_map(output::status_lines));
-                let balance = balance + &labelled("cores", advice.lines().into_iter());
-                let racks = racks.map(|racks| racks.map_or_else(|why| vec![format!("unknown: {why}")], |r| r.lines()));
-                let racks = labelled("racks", racks.into_iter().flatten());
-                let policies = labelled("policies", policies.lines().into_iter());
-                to_text(&status, colours)
-                    + &labelled("backup", backup.iter().map(LastBackup::line))
-                    + &racks
-                    + &policies
-                    + &labelled("settings", defaults.lines().into_iter())
-                    + &balance
-                    + &labelled("production", production.iter().flat_map(Checklist::lines))
-                    + &labelled("manual", sections.into_iter().map(str::to_owned))
-            };
-            Ok((text, is_healthy && is_ready))
-        }
+/// Runs the command. Returns the output, and true if the cluster works.
+pub(crate) fn run(args: &StatusArgs) -> Result<(String, bool), Error> {
+    let mut status = match gather(args) {
         Err(why) if args.common.json => {
-            Ok((format!("{}\n", json!({ "reachable": false, "healthy": false, "error": why.message() })), false))
+            let unreachable = json!({ "reachable": false, "healthy": false, "error": why.message() });
+            return Ok((format!("{unreachable}\n"), false));
         }
-        Err(why) => Err(why),
-    })
+        gathered => gathered?,
+    };
+    let racks = racks(args, &status)?;
+    let report = racks.as_ref().and_then(|racks| racks.as_ref().ok());
+    status.has_too_few_racks = report.is_some_and(|report| !report.is_healthy());
+    let found = findings::of(&status);
+    let is_healthy = findings::is_healthy(&found);
+    let mut sections = findings::manual_sections(&found);
+    let access = args.production.then(|| args.common.access(TIMEOUT)).transpose()?;
+    let production = access.map(|access| Checklist::gather(&status, &access));
+    let is_ready = production.as_ref().is_none_or(Checklist::passes);
+    sections.extend((!is_ready).then_some("production.md#checklist"));
+    let colours = has_colours(&std::io::stdout());
+    let balance = balance(args, &status);
+    let options = args.common.options(TIMEOUT);
+    let advice = options.as_ref().map(|options| CoreAdvice::gather(&status.brokers, options)).unwrap_or_default();
+    let policies = options.as_ref().map(|options| PolicyViolations::gather(&status.brokers, options));
+    let policies = policies.unwrap_or_default();
+    let backup = options.as_ref().ok().and_then(|options| LastBackup::gather(&status.brokers, options));
+    let defaults = &status.settings;
+    let text = if args.common.json {
+        let mut all = to_json(&status);
+        all["backup"] = backup.as_ref().map(LastBackup::to_json).into();
+        all["balance"] = balance.as_ref().map(output::to_json).into();
+        all["core_advice"] = advice.to_json();
+        all["manual"] = sections.into();
+        all["policies"] = policies.to_json();
+        all["production"] = production.as_ref().map(Checklist::to_json).into();
+        all["racks"] = report.map(RackReport::to_json).into();
+        all["racks_error"] = racks.and_then(Result::err).map(Error::into_message).into();
+        all["settings"] = defaults.to_json();
+        format!("{all}\n")
+    } else {
+        let balance = labelled("balance", balance.iter().flat_map(output::status_lines));
+        let balance = balance + &labelled("cores", advice.lines().into_iter());
+        let racks = racks.map(|racks| racks.map_or_else(|why| vec![format!("unknown: {why}")], |r| r.lines()));
+        let racks = labelled("racks", racks.into_iter().flatten());
+        let policies = labelled("policies", policies.lines().into_iter());
+        to_text(&status, colours)
+            + &labelled("backup", backup.iter().map(LastBackup::line))
+            + &racks
+            + &policies
+            + &labelled("settings", defaults.lines().into_iter())
+            + &balance
+            + &labelled("production", production.iter().flat_map(Checklist::lines))
+            + &labelled("manual", sections.into_iter().map(str::to_owned))
+    };
+    Ok((text, is_healthy && is_ready))
 }
 
 fn labelled(label: &str, lines: impl Iterator<Item = String>) -> String {

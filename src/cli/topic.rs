@@ -231,14 +231,12 @@ fn changes(
     dry_run: DryRun,
     as_json: bool,
 ) -> String {
-    if as_json {
-        let rows: Vec<_> = found.iter().map(|(name, is_done)| json!({ "name": name, done: is_done })).collect();
-        return format!("{}\n", json!(rows));
-    }
     let planned = format!("would {verb}");
-    lines(found.iter().map(|(name, is_done)| {
+    let text = lines(found.iter().map(|(name, is_done)| {
         if *is_done { format!("{} {name}", dry_run.words(done, &planned)) } else { otherwise(name) }
-    }))
+    }));
+    let rows = found.iter().map(|(name, is_done)| json!({ "name": name, done: is_done }));
+    crate::json_or_text(as_json, rows.collect(), text)
 }
 
 /// Formats the result of the dry run of a deletion, and says who would notice it.
@@ -429,7 +427,7 @@ fn describe(client: &mut Client, names: &[String], common: &CommonArgs) -> Resul
         }
         out.extend(uses.get(name).map(usage::text));
     }
-    Ok(if as_json { format!("{}\n", Value::Array(rows)) } else { out })
+    Ok(crate::json_or_text(as_json, Value::Array(rows), out))
 }
 
 /// A key with its new value; `None` resets the setting.
@@ -479,14 +477,10 @@ pub(super) fn change_replication_factor(
 
 /// Formats the log start offsets of partitions.
 fn log_starts(name: &str, starts: &BTreeMap<i32, i64>, dry_run: DryRun, as_json: bool) -> String {
-    if as_json {
-        let rows = starts.iter().map(|(index, start)| json!({ "partition": index, "low_watermark": start }));
-        return format!("{}\n", rows.collect::<Value>());
-    }
-    starts
-        .iter()
-        .map(|(index, start)| format!("{name}-{index} {} at offset {start}\n", dry_run.words("starts", "would start")))
-        .collect()
+    let verb = dry_run.words("starts", "would start");
+    let text = starts.iter().map(|(index, start)| format!("{name}-{index} {verb} at offset {start}\n"));
+    let rows = starts.iter().map(|(index, start)| json!({ "partition": index, "low_watermark": start }));
+    crate::json_or_text(as_json, rows.collect(), text.collect())
 }
 
 /// Refuses a topic that is known to be protected. A deletion needs no permission to read the settings.

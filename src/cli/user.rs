@@ -138,10 +138,8 @@ pub(crate) fn run(args: &UserArgs) -> Result<String, Error> {
         }
     };
     let mechanisms: Vec<&str> = mechanisms.into_iter().map(ScramHash::name).collect();
-    if args.common.json {
-        return Ok(format!("{}\n", json!({ "name": name, "mechanisms": mechanisms })));
-    }
-    Ok(format!("{done} user {} for {}.\n", printable(name), mechanisms.join(" and ")))
+    let text = format!("{done} user {} for {}.\n", printable(name), mechanisms.join(" and "));
+    Ok(crate::json_or_text(args.common.json, json!({ "name": name, "mechanisms": mechanisms }), text))
 }
 
 /// Fails if a node cannot be asked, even a fenced one: it may still serve the user.

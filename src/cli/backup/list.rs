@@ -9,7 +9,6 @@ use coreline_formats::Error;
 use coreline_formats::cold::Gather;
 use serde_json::json;
 use std::collections::BTreeSet;
-use std::process::ExitCode;
 
 const MONTH_MS: u64 = 30 * 24 * 3_600_000;
 /// Each backup writes the head twice, and an index.
@@ -47,11 +46,9 @@ struct Listing {
     problems: Vec<String>,
 }
 
-pub(super) fn run(ListArgs { settings, json }: &ListArgs) -> ExitCode {
-    let listing = block_on(async { Listing::read(&StoreSettings::open(&settings.config()?).await?.1).await });
-    crate::finish_with_problems(
-        listing.map(|listing| (if *json { listing.json() } else { listing.text() }, listing.problems)),
-    )
+pub(super) fn run(ListArgs { settings, json }: &ListArgs) -> Result<(String, Vec<String>), Error> {
+    let listing = block_on(async { Listing::read(&StoreSettings::open(&settings.config()?).await?.1).await })?;
+    Ok((if *json { listing.json() } else { listing.text() }, listing.problems))
 }
 
 impl Listing {

@@ -43,7 +43,7 @@ enum Action {
 pub(crate) fn run(args: &BackupArgs) -> ExitCode {
     let done = match &args.action {
         Action::Create(args) => create::run(args),
-        Action::List(args) => return list::run(args),
+        Action::List(args) => return crate::finish_with_problems(list::run(args)),
         Action::Verify(args) => return crate::finish_with_problems(block_on(verify::run(args))),
         Action::Export(args) => block_on(export::run(args)),
         Action::Purge(args) => return crate::finish(block_on(purge::run(args))),

@@ -163,7 +163,7 @@ fn show(groups: &mut Groups, names: &[String], what: Section, verbose: bool, as_
         };
         add(groups).map_err(|why: Error| explained(groups, name, why))?;
     }
-    Ok(if as_json { format!("{}\n", Value::Array(rows)) } else { out })
+    Ok(crate::json_or_text(as_json, Value::Array(rows), out))
 }
 
 /// Says how late a group is in each of its topics.
@@ -198,10 +198,8 @@ fn list(
 /// Returns what was deleted as text or JSON. Fails if something was not deleted.
 fn deleted(done: Vec<(String, Value)>, failed: &[String], dry_run: DryRun, as_json: bool) -> Result<String, Error> {
     dry_run.check_deletions(done.iter().map(|(name, _)| name), failed)?;
-    if as_json {
-        return Ok(format!("{}\n", Value::Array(done.into_iter().map(|(_, row)| row).collect())));
-    }
-    Ok(lines(done.into_iter().map(|(name, _)| format!("{} {name}", dry_run.words("deleted", "would delete")))))
+    let text = lines(done.iter().map(|(name, _)| format!("{} {name}", dry_run.words("deleted", "would delete"))));
+    Ok(crate::json_or_text(as_json, done.into_iter().map(|(_, row)| row).collect(), text))
 }
 
 fn delete(groups: &mut Groups, names: &[String], dry_run: DryRun, as_json: bool) -> Result<String, Error> {

@@ -61,27 +61,23 @@ pub(super) fn run(args: &RecoverArgs, as_json: bool) -> Result<String, Error> {
     if args.dry_run.is_on {
         let (text, topics) = (plan(&data_dir, &found, &remains), remains.image.topic_count());
         let all = json!({ "node": found.node_id, "topics": topics, "old_files": null, "plan": text });
-        return Ok(if as_json { format!("{all}\n") } else { text });
+        return Ok(crate::json_or_text(as_json, all, text));
     }
     if !args.yes {
         return Err(failure!("{}To proceed, add --yes", plan(&data_dir, &found, &remains)));
     }
     let aside = write(&data_dir, &found, &remains).map_err(failed)?;
     let (node, topics) = (found.node_id, remains.image.topic_count());
-    if as_json {
-        return Ok(format!(
-            "{}\n",
-            json!({ "node": node, "topics": topics, "old_files": aside.display().to_string() })
-        ));
-    }
-    Ok(format!(
+    let all = json!({ "node": node, "topics": topics, "old_files": aside.display().to_string() });
+    let text = format!(
         "node {node} is the only voter of cluster {}, with {}\n\
          old files: {}\n\
          Start this node first, then the brokers, then new controllers.\n",
         found.cluster_id,
         counted(topics, "topic"),
         aside.display()
-    ))
+    );
+    Ok(crate::json_or_text(as_json, all, text))
 }
 
 /// Reads the metadata of a stopped node.

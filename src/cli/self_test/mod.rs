@@ -3,7 +3,7 @@
 mod outliers;
 mod report;
 
-use super::{CommonArgs, terminal};
+use super::CommonArgs;
 use crate::dry_run::DryRun;
 use crate::units::duration;
 use coreline_client::check_with_reason;
@@ -15,7 +15,6 @@ use coreline_formats::protocol::self_test::{GRACE_MS, Measurement, SelfTestRespo
 use coreline_formats::{Error, failure};
 use report::{Report, Subject, Tested};
 use std::collections::BTreeMap;
-use std::process::ExitCode;
 use std::time::Duration;
 
 /// The shortest and the longest single measurement.
@@ -57,13 +56,8 @@ enum Part {
     Network,
 }
 
-/// Runs the command. The exit code is 0 if everything was measured, and nothing is an outlier.
-pub(crate) fn run(args: &SelfTestArgs) -> ExitCode {
-    crate::finish(terminal::with_clock(None, || test(args)))
-}
-
-/// Returns the output, and whether the test has passed.
-fn test(args: &SelfTestArgs) -> Result<(String, bool), Error> {
+/// Runs the command. Returns the output, and true if everything was measured, and nothing is an outlier.
+pub(crate) fn run(args: &SelfTestArgs) -> Result<(String, bool), Error> {
     // Longer than a broker waits for a hung disk, so that its own explanation arrives.
     let timeout = Duration::from_millis(2 * MEASUREMENT_MS.1 + u64::from(GRACE_MS.unsigned_abs()));
     let mut nodes = brokers(&args.common.access(timeout)?, &args.broker)?;

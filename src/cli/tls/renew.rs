@@ -73,15 +73,13 @@ pub(super) fn renew(args: &RenewArgs, now: SystemTime) -> Result<String, Error> 
             end.strftime("%F")
         );
     }
-    if args.json {
-        return Ok(format!("{}\n", json!({ "files": files, "expires": format!("{end:.0}") })));
-    }
     let verb = args.dry_run.words("renewed", "would renew");
     let lines: Vec<String> = files.iter().map(|file| format!("{verb} {}\n", printable(file))).collect();
-    Ok(format!(
+    let text = format!(
         "{}The new certificates expire on {}. Copy each file over the one that its node or client uses. A node loads it \
          within 10 seconds, without a restart.\n",
         lines.concat(),
         end.strftime("%F")
-    ))
+    );
+    Ok(crate::json_or_text(args.json, json!({ "files": files, "expires": format!("{end:.0}") }), text))
 }

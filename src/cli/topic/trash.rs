@@ -233,11 +233,9 @@ pub(super) fn purge(client: &mut Client, args: &PurgeArgs, as_json: bool) -> Res
     if !topics.is_empty() {
         note(format_args!("If the cluster keeps backups, they still have the records: see `coreline backup purge`."));
     }
-    if as_json {
-        return Ok(format!("{}\n", topics.iter().map(to_json).collect::<Value>()));
-    }
     let verb = args.dry_run.words("purged", "would purge");
-    Ok(lines(topics.iter().map(|topic| format!("{verb} {} with id {}", topic.name, id_of(topic)))))
+    let text = lines(topics.iter().map(|topic| format!("{verb} {} with id {}", topic.name, id_of(topic))));
+    Ok(crate::json_or_text(as_json, topics.iter().map(to_json).collect(), text))
 }
 
 /// Says which of the topics that were just deleted can come back.

@@ -31,7 +31,6 @@ use machine::Machine;
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 
 /// The configuration of the package.
 const USUAL_CONFIG: &str = "/etc/coreline/server.properties";
@@ -69,13 +68,8 @@ pub struct TuneArgs {
     dry_run: DryRun,
 }
 
-/// Runs the command. See [`TuneArgs`] for the exit code.
-pub fn run(args: &TuneArgs) -> ExitCode {
-    crate::finish(tune(args))
-}
-
-/// Returns the output, and whether the exit code is 0.
-fn tune(args: &TuneArgs) -> Result<(String, bool), Error> {
+/// Runs the command. Returns the output, and whether the exit code is 0: see [`TuneArgs`].
+pub(crate) fn run(args: &TuneArgs) -> Result<(String, bool), Error> {
     let host = Host::at(&args.root)?;
     let has_no_failure = |attempts: &[Attempt]| attempts.iter().all(|attempt| attempt.outcome != Outcome::Failed);
     if args.undo {
@@ -97,12 +91,9 @@ fn tune(args: &TuneArgs) -> Result<(String, bool), Error> {
         )?;
         findings = inspect(&machine, &args.skip);
     }
-    let text = if args.json {
-        format!("{}\n", to_json(&findings, &attempts))
-    } else {
-        attempts_in_words(&attempts) + &to_text(&findings, args.apply)
-    };
-    Ok((text, if args.apply { has_no_failure(&attempts) } else { is_tuned(&findings) }))
+    let text = attempts_in_words(&attempts) + &to_text(&findings, args.apply);
+    let output = crate::json_or_text(args.json, to_json(&findings, &attempts), text);
+    Ok((output, if args.apply { has_no_failure(&attempts) } else { is_tuned(&findings) }))
 }
 
 fn read_config(args: &TuneArgs, host: &Host) -> Result<BrokerConfig, Error> {
