@@ -151,7 +151,8 @@ impl OwnBroker {
                 }
                 Err(error) => return Err(error),
             };
-            rounds.warn(vec![format!("failed to register this broker; will retry: {}", error.message)]);
+            let warning = format!("failed to register this broker; will retry: {}", error.message);
+            rounds.warn(vec![warning], |text| tracing::warn!("{text}"));
             rounds.pause().await;
         }
         if !self.node.config.quorum.is_alone() {

@@ -78,9 +78,10 @@ impl Rounds {
         self.backoff.is_at_longest()
     }
 
-    /// Logs those warnings of a round that the last call did not have.
-    pub fn warn(&mut self, warnings: Vec<String>) {
-        warnings.iter().filter(|text| !self.warned.contains(text)).for_each(|text| tracing::warn!("{text}"));
+    /// Logs those warnings of a round that the last call did not have. The caller supplies `log`, so that the lines have
+    /// its target, by which log levels are set.
+    pub fn warn(&mut self, warnings: Vec<String>, log: impl FnMut(&String)) {
+        warnings.iter().filter(|text| !self.warned.contains(text)).for_each(log);
         self.warned = warnings;
     }
 }
@@ -90,8 +91,6 @@ mod tests {
     use super::*;
     use crate::{Jobs, Kind};
     use coreline_io::sim::{SimOptions, SimWorld};
-    use std::io::{Read, Seek};
-    use std::sync::Arc;
 
     const SECOND: Duration = Duration::from_secs(1);
 
@@ -122,16 +121,11 @@ mod tests {
     fn a_warning_is_logged_again_only_after_a_round_without_it() {
         let world = SimWorld::new(1, SimOptions::default());
         let mut rounds = Rounds::every(&world.node("a").runtime(), SECOND);
-        let file = Arc::new(tempfile::tempfile().expect("a file"));
-        let log = tracing_subscriber::fmt().without_time().with_level(false).with_target(false).with_ansi(false);
-        tracing::subscriber::with_default(log.with_writer(Arc::clone(&file)).finish(), || {
-            for round in ["a", "a b", "b", "a b"] {
-                rounds.warn(round.split(' ').map(str::to_owned).collect());
-            }
-        });
-        let mut logged = String::new();
-        (&*file).rewind().and_then(|()| (&*file).read_to_string(&mut logged)).expect("the log");
-        assert_eq!(Vec::from_iter(logged.split_whitespace()), ["a", "b", "a"]);
+        let mut logged = Vec::new();
+        for round in ["a", "a b", "b", "a b"] {
+            rounds.warn(round.split(' ').map(str::to_owned).collect(), |text| logged.push(text.clone()));
+        }
+        assert_eq!(logged, ["a", "b", "a"]);
     }
 
     #[test]

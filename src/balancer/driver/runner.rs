@@ -99,7 +99,8 @@ impl Runner {
         }
         let checked = check_is_cluster(image);
         if let Err(error) = &checked {
-            self.rounds.warn(vec![format!("balancer: coreline.cluster.balance=on has no effect: {}", error.message)]);
+            let warning = format!("balancer: coreline.cluster.balance=on has no effect: {}", error.message);
+            self.rounds.warn(vec![warning], |text| tracing::warn!("{text}"));
         }
         checked.is_ok()
     }
@@ -115,7 +116,8 @@ impl Runner {
             false
         });
         progress.round_ends(&warnings);
-        self.rounds.warn(warnings.iter().map(|text| format!("balancer: {text}")).collect());
+        let warnings = warnings.iter().map(|text| format!("balancer: {text}")).collect();
+        self.rounds.warn(warnings, |text| tracing::warn!("{text}"));
         if !has_worked {
             let pause = if is_busy(&self.shard.image()) { RETRY.min(interval) } else { interval };
             let changes = async {

@@ -130,7 +130,7 @@ pub(super) async fn adopt(
                 )
             }
         };
-        rounds.warn(vec![format!("waiting to join the cluster: {problem}")]);
+        rounds.warn(vec![format!("waiting to join the cluster: {problem}")], |text| tracing::warn!("{text}"));
         rounds.pause().await;
     };
     let Admitted { taken, warning } =

@@ -19,7 +19,6 @@ const LOGGERS: [(&str, &[&str]); 21] = [
             "coreline_broker",
             "coreline_node",
             "coreline_controller",
-            "coreline_jobs",
             "coreline_balancer",
             "coreline_mirror",
             "coreline_share_groups",

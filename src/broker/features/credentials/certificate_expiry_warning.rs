@@ -23,7 +23,7 @@ pub(super) async fn watch(shard: Rc<Shard>) {
             let mirrors = links.filter_map(|(name, link)| Some((name, tls_of_source(&shard.config, &link.access)?)));
             warnings.extend(of_mirrors.warnings(mirrors.collect(), &shard.helpers, now).await);
             // The text changes once a day.
-            rounds.warn(warnings.clone());
+            rounds.warn(warnings.clone(), |text| tracing::warn!("{text}"));
             shard.jobs.set_warnings(WARNING_KIND, warnings);
         }
         rounds.pause().await;
