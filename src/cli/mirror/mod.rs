@@ -15,7 +15,7 @@ use coreline_cluster::controller::mirrors::applications::Application;
 use coreline_cluster::controller::mirrors::{Extras, LinkChange};
 use coreline_formats::Error;
 use coreline_formats::cold::Gather;
-use coreline_formats::protocol::mirror::{SecuritySettings, TopicRow};
+use coreline_formats::protocol::mirror::SecuritySettings;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -22,6 +22,7 @@ use coreline_io::{ListenOptions, Runtime, Stream as _};
 use coreline_node::net::request_memory::Reservation;
 use coreline_node::net::{Close, Handled, RequestContext, Service, Session};
 use coreline_node::security::ServerSecurity;
+use futures_util::future::Either;
 use std::net::SocketAddr;
 use uuid::Uuid;
 
