@@ -79,7 +79,7 @@ pub mod last_backup;
 pub mod leaders;
 pub mod log_dirs;
 pub mod mirrors;
-pub mod missing_replicas;
+mod missing_replicas;
 pub mod nodes;
 pub mod offset_reset;
 pub mod offsets_csv;

@@ -35,7 +35,7 @@ impl Admin<'_> {
     }
 
     /// Has the broker move replicas to other log directories. Returns the result of each.
-    pub fn move_replicas(
+    pub(crate) fn move_replicas(
         &mut self,
         destinations: &[Destination<'_>],
     ) -> ClientResult<Vec<AlterReplicaLogDirTopicResult>> {

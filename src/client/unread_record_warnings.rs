@@ -26,4 +26,4 @@ pub fn retention_warnings(lag: &Lag) -> Vec<String> {
 }
 
 /// What to do about [`retention_warnings`].
-pub const FOR_RETENTION: &str = "Restart or add consumers, or gain time with: coreline topic alter TOPIC --config retention.ms=TIME (or retention.bytes)";
+pub(crate) const FOR_RETENTION: &str = "Restart or add consumers, or gain time with: coreline topic alter TOPIC --config retention.ms=TIME (or retention.bytes)";

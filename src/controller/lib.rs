@@ -166,7 +166,7 @@ impl Controller {
     }
 
     /// Tells other nodes where this one listens for them.
-    pub fn listens_at(&self, address: NamedAddress) {
+    pub(crate) fn listens_at(&self, address: NamedAddress) {
         self.node.listens_at(address);
     }
 

@@ -25,7 +25,7 @@ impl Controller {
     ///
     /// # Errors
     /// The message cannot be read. The connection should be closed.
-    pub async fn answer_in_parts(&self, message: Bytes) -> Result<[Bytes; 2], Error> {
+    pub(crate) async fn answer_in_parts(&self, message: Bytes) -> Result<[Bytes; 2], Error> {
         let (request, attachments) = match node_messages::decode::<NodeRequest>(message) {
             Ok(decoded) => decoded,
             Err(error) if error.newer => return Ok(node_messages::encode_in_parts(&self.refuse_unknown(), None)),

@@ -17,7 +17,7 @@ use std::time::Duration;
 /// The interval of decisions.
 pub const PERIOD: Duration = Duration::from_millis(500);
 /// The lowest rate of a broker, in bytes per second. Moves must end even if producers are slow for another reason.
-pub const RATE_MIN: u64 = 4 << 20;
+pub(crate) const RATE_MIN: u64 = 4 << 20;
 const RATE_AT_FIRST: u64 = 2 * RATE_MIN;
 /// This rate is no limit in practice.
 pub const RATE_MAX: u64 = 16 << 30;

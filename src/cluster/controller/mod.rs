@@ -58,7 +58,7 @@ pub mod credential_encryption;
 pub mod default_replicas;
 pub mod departed_replicas;
 pub mod elections;
-pub mod eligible_replica_wait;
+pub(crate) mod eligible_replica_wait;
 mod encoding;
 pub mod feature_updates;
 pub mod features;
@@ -96,7 +96,7 @@ pub mod security;
 pub mod topic_cores;
 pub mod topic_peaks;
 pub mod trash;
-pub mod unclean_election_history;
+pub(crate) mod unclean_election_history;
 pub mod voters;
 
 pub use broker_list::BrokerList;

@@ -19,14 +19,14 @@ use coreline_formats::ids::{BrokerId, LEADER_EPOCHS_OF_LOST_SCHEMAS, LeaderEpoch
 use coreline_formats::log::schema_ids::is_registry_topic;
 
 /// Returns true if a broker must not remove committed records of a partition. The newest of them is of `epoch`.
-pub fn is_protected(partition: &PartitionImage, broker: BrokerId, epoch: LeaderEpoch) -> bool {
+pub(crate) fn is_protected(partition: &PartitionImage, broker: BrokerId, epoch: LeaderEpoch) -> bool {
     // A replica that is being added may have files from an earlier assignment, of which the metadata say nothing.
     let is_recorded = !partition.adding.contains(&broker);
     partition.is_candidate(broker) || is_recorded && epoch >= partition.unclean_epoch
 }
 
 /// Returns true if the cluster has the feature level from which unclean elections are recorded.
-pub fn are_recorded(image: &ClusterImage) -> bool {
+pub(crate) fn are_recorded(image: &ClusterImage) -> bool {
     image.features.level(REPLICATION_VERSION) >= 1
 }
 

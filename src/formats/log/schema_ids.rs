@@ -25,7 +25,7 @@ const GUID_MAGIC: u8 = 1;
 /// The byte before the id of a schema.
 const MAGIC: u8 = 0;
 /// The length of this byte and the id.
-pub const PREFIX_LEN: usize = 5;
+pub(crate) const PREFIX_LEN: usize = 5;
 /// The most cores and appends that wait for newer ids at a time. Others are told at once that there are none.
 const WAITING_MAX: usize = 1024;
 

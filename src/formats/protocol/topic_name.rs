@@ -12,7 +12,7 @@ pub const STATE_TOPIC: &str = "__transaction_state";
 pub const AUDIT_TOPIC: &str = "__coreline_audit";
 
 /// Largest length of a topic name.
-pub const TOPIC_NAME_LEN_MAX: usize = 249;
+pub(crate) const TOPIC_NAME_LEN_MAX: usize = 249;
 
 /// Largest length of a file name on common file systems.
 pub const DIRECTORY_NAME_LEN_MAX: usize = 255;

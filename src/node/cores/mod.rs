@@ -28,6 +28,6 @@ pub mod partition_moves;
 pub(crate) mod partition_reads;
 pub mod partition_requests;
 pub mod pauses;
-pub mod remote_appends;
+pub(crate) mod remote_appends;
 pub mod resolve;
 pub mod txn_markers;

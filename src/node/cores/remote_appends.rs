@@ -76,7 +76,7 @@ impl RemoteAppends {
 }
 
 /// Appends the batches of another shard. They are queued in order when this returns.
-pub fn serve(shard: &Shard, from: ShardId, id: u64, request: AppendRequest, quota: &TimeQuota) {
+pub(crate) fn serve(shard: &Shard, from: ShardId, id: u64, request: AppendRequest, quota: &TimeQuota) {
     // The receiver notices that the last batch has dropped the sender.
     let (until_committed, mut committed) = oneshot::<()>();
     let arrived = shard.runtime.now();

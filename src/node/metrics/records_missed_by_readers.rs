@@ -42,7 +42,7 @@ struct Latest {
 impl Skips {
     /// Notes that a consumer has asked for the first of these offsets, and that the log begins after them.
     #[cold]
-    pub fn note_fetch(&self, id: PartitionId, missed: Range<i64>) {
+    pub(crate) fn note_fetch(&self, id: PartitionId, missed: Range<i64>) {
         if missed.start >= 0 && !missed.is_empty() {
             self.note((id, None), missed.end, missed.start, missed.end - missed.start);
         }

@@ -3,4 +3,4 @@
 pub mod client_view;
 pub mod codec;
 pub mod current_leaders;
-pub mod slow_decoding;
+pub(crate) mod slow_decoding;

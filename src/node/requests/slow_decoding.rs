@@ -19,7 +19,7 @@ const HUGE_TURN_MAX: Duration = Duration::from_secs(1);
 
 /// The queue of heavy requests on one shard.
 #[derive(Debug)]
-pub struct HeavyRequests {
+pub(crate) struct HeavyRequests {
     heavy: Rc<Semaphore>,
     huge: Rc<Semaphore>,
 }

@@ -351,7 +351,7 @@ impl Usage {
     }
 
     /// Counts the time that was measured since the client was told how long it must wait.
-    pub fn count_late_time(&self, clock: &Runtime) {
+    pub(crate) fn count_late_time(&self, clock: &Runtime) {
         if let Some((counted, nanos)) = self.measured()
             && let Some(owner) = counted.known.owners.get(&QuotaKey::RequestPercentage)
         {
