@@ -44,7 +44,7 @@ impl Connector {
         if let Some(file) = ca_file.or(SYSTEM_AUTHORITIES.into_iter().find(|file| std::path::Path::new(file).exists()))
         {
             let bytes = std::fs::read(file).map_err(|error| failure!("cannot read {file}: I/O error: {error}"))?;
-            roots = read_authorities(&bytes).map_err(|why| failure!("cannot read {file}: {why}"))?;
+            roots = read_authorities(&bytes);
         }
         if roots.is_empty() && !endpoint.as_ref().is_some_and(is_plain) {
             return Err("found no CA certificates: install the system's, or set coreline.remote.storage.ca.file".into());
@@ -119,8 +119,8 @@ mod tests {
         let text = format!("\u{feff}{}", include_str!("../security/key_store/testdata/ca.pem"));
         let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         assert_eq!([read(text.as_bytes()), read(&utf16)], [Ok(()), Ok(())]);
-        let error = read(&utf16[2..]).expect_err("no mark");
-        assert!(error.message().contains("ca.pem: expected PEM: the text has a NUL character"), "{error}");
+        let error = read(b"nothing").expect_err("no certificate");
+        assert!(error.message().contains("found no CA certificates"), "{error}");
     }
 
     /// It opens no connection.

@@ -116,14 +116,11 @@ pub(super) fn certificates_of(text: &str) -> Vec<CertificateDer<'static>> {
 }
 
 /// Reads a PEM file with many CAs, such as those of the system. Some may be too odd for the library, and are left out.
-///
-/// # Errors
-/// The file is not text. The message does not name it.
-pub fn read_authorities(file: &[u8]) -> Result<RootCertStore, Error> {
-    let text = pem::text_of(file).map_err(|why| why.about("expected PEM"))?;
+pub fn read_authorities(file: &[u8]) -> RootCertStore {
+    let text = pem::text_of(file);
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(pem::certificates(&text).flatten());
-    Ok(roots)
+    roots
 }
 
 /// Returns the setting of a store and its file, to begin a message with.
@@ -141,25 +138,21 @@ fn text(password: Option<&Secret>) -> Option<Cow<'_, str>> {
 
 impl Content {
     fn read(store: &Store, file: Option<&[u8]>, prefix: &str) -> Result<Self, Error> {
-        let place = place(store, prefix);
         let path = match &store.source {
             StoreSource::Settings { key, certificates } => {
                 let key = key.as_ref().map(Secret::expose).unwrap_or_default();
-                let both = pem::text_of(&[key, b"\n", certificates.as_bytes()].concat());
-                return both.map(Self::Pem).map_err(|why| failure!("{place}expected PEM: {why}"));
+                return Ok(Self::Pem(pem::text_of(&[key, b"\n", certificates.as_bytes()].concat())));
             }
             StoreSource::File(path) => path.display(),
         };
+        let place = place(store, prefix);
         let bytes = file.ok_or_else(|| failure!("{place}the file was not read"))?;
         let password = text(store.password.as_ref());
         let entries = match bytes {
             _ if jks::MAGIC.iter().any(|magic| bytes.starts_with(magic)) => jks::read(bytes, password.as_deref()),
             // The tag is also the digit 0, with which text may begin. The length that follows it is no ASCII.
             [SEQUENCE, 0x80..=0x84, ..] => pkcs12::read(bytes, password.as_deref()),
-            _ => {
-                let not_text = |why: Error| failure!("{place}expected PEM, PKCS#12 or JKS: {why}");
-                return pem::text_of(bytes).map(Self::Pem).map_err(not_text);
-            }
+            _ => return Ok(Self::Pem(pem::text_of(bytes))),
         };
         entries.map(Self::Entries).map_err(|why| match why {
             Unreadable::WrongPassword if password.is_none() => {

@@ -141,7 +141,6 @@ pub(crate) fn trust(settings: &TlsSettings, files: &StoreFiles) -> Result<Trust,
     let algorithms = default_provider().signature_verification_algorithms;
     let Some(store) = &settings.trust_store else {
         let roots = read_authorities(files.trust_store.as_deref().unwrap_or_default());
-        let roots = roots.map_err(|why| why.about("the CA certificates of this system"))?;
         if roots.is_empty() {
             let expected = "expected a file, because this system has no CA certificates of its own";
             return Err(failure!("ssl.truststore.location: {expected}"));

@@ -1,7 +1,6 @@
 //! Translates librdkafka's property names to those of Kafka's Java clients, so that the file of an application works for
 //! commands. Where a file has both, the Java name applies, and the other is reported as unused.
 
-use coreline_formats::text::Unchecked;
 use coreline_formats::{Error, failure};
 use std::collections::BTreeMap;
 
@@ -76,8 +75,7 @@ fn translate_certificates(settings: &mut BTreeMap<String, String>) -> Result<(),
         // "probe" stands for the CAs of the system, which are the default here.
         let file = settings.remove(&format!("{prefix}.location")).filter(|file| file != "probe");
         let read = |file: String| {
-            // The comments between the sections may have any bytes.
-            let text = std::fs::read(&file).map(|bytes| Unchecked::decode(&bytes).text.into_owned());
+            let text = std::fs::read(&file).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
             text.map_err(|cause| failure!("{prefix}.location: {file}: {cause}; expected a PEM file"))
         };
         if let Some(text) = file.map(read).transpose()?.or_else(|| settings.remove(&format!("{prefix}.pem"))) {
@@ -114,15 +112,6 @@ mod tests {
             let found = translated(&[("security.protocol", "ssl"), other, missing]).expect("not read");
             assert!(found.contains_key(missing.0));
         }
-    }
-
-    #[test]
-    fn a_file_in_utf16_is_decoded() {
-        let file = tempfile::NamedTempFile::new().expect("a file");
-        std::fs::write(file.path(), b"\xff\xfeC\0A\0").expect("written");
-        let location = ("ssl.ca.location", file.path().to_str().expect("a readable path"));
-        let found = translated(&[("security.protocol", "ssl"), location]).expect("read");
-        assert_eq!(found["ssl.truststore.certificates"], "CA");
     }
 
     proptest! {

@@ -1,40 +1,25 @@
 //! Reads PEM as leniently as Kafka does, and also as editors and environment variables leave it: with any line ending
-//! or none, with `\n` written out, with a byte order mark, or in UTF-16 with such a mark.
+//! or none, with `\n` written out, with a byte order mark, or in UTF-16.
 
 use super::ber::Value;
 use super::{KeyEntry, StoredKey};
-use coreline_formats::text::{Unchecked, byte_order_mark};
 use coreline_formats::{Error, failure};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 
-/// What each section begins with, after any number of hyphens.
-const BEGIN: &str = "-BEGIN";
 /// The tag of the rejected uses in OpenSSL's trust settings.
 const REJECTED_USES: u8 = 0xa0;
 
-/// Returns the text of a file. All of PEM is ASCII, so other characters are left out: they belong to comments, which may have any
-/// encoding, or are spaces that were copied from a web page.
-///
-/// # Errors
-/// The file, or a part that was appended to it, has an encoding in which its sections would be overlooked.
-pub(super) fn text_of(file: &[u8]) -> Result<String, Error> {
-    let decoded = Unchecked::decode(file);
-    // Programs in C may also write the NUL that ends a string.
-    let text: String = decoded.text.trim_end_matches('\0').chars().filter(char::is_ascii).collect();
-    if let Some(flaw) = decoded.flaw_in(&text) {
-        return Err(failure!("{flaw}"));
-    }
-    let is_utf16 = byte_order_mark(file).len() == 2;
-    if is_utf16 && file.windows(BEGIN.len()).any(|bytes| bytes == BEGIN.as_bytes()) {
-        return Err("the text begins as UTF-16 and continues as UTF-8: save each part as UTF-8".into());
-    }
-    Ok(text.replace("\\r", "\r").replace("\\n", "\n"))
+/// Returns the text of a file. All of PEM is ASCII, so it needs no decoder: leaving out the other bytes gives the same text in
+/// every encoding, also where files in several were joined.
+pub(super) fn text_of(file: &[u8]) -> String {
+    let text: String = file.iter().filter(|byte| byte.is_ascii() && **byte != 0).copied().map(char::from).collect();
+    text.replace("\\r", "\r").replace("\\n", "\n")
 }
 
 /// Returns the label and the body of each section. Other text may stand between the sections.
 fn sections(text: &str) -> impl Iterator<Item = (&str, &str)> {
-    text.split(BEGIN).skip(1).filter_map(|section| {
+    text.split("-BEGIN").skip(1).filter_map(|section| {
         let (label, rest) = section.split_once('-')?;
         Some((label.trim(), rest.split_once("-END")?.0.trim_matches('-')))
     })

@@ -146,7 +146,7 @@ fn utf16(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
 #[test]
 fn pem_is_read_as_people_save_it() {
     let text = format!("{NODE}{CA}");
-    let expected = read_authorities(text.as_bytes()).expect("ASCII").roots;
+    let expected = read_authorities(text.as_bytes()).roots;
     assert!(!expected.is_empty());
     let table: [(&str, Vec<u8>); _] = [
         ("two files with a mark", format!("\u{feff}{NODE}\u{feff}{CA}").into_bytes()),
@@ -154,28 +154,13 @@ fn pem_is_read_as_people_save_it() {
         ("UTF-16, big endian", utf16(&format!("\u{4e2d}\n{text}"), u16::to_be_bytes)),
         ("a comment in Latin-1", [&b"# M\xfcller \xe4"[..], text.as_bytes()].concat()),
         ("no-break spaces", text.replace('\n', "\u{a0}\n").into_bytes()),
-        ("a string of C", format!("{text}\0").into_bytes()),
+        ("two strings of C", format!("{NODE}\0{CA}\0").into_bytes()),
+        ("UTF-16 without a mark", utf16(&text, u16::to_le_bytes)[2..].to_vec()),
+        ("UTF-16 and UTF-8", [utf16(NODE, u16::to_le_bytes), CA.into()].concat()),
     ];
     for (name, file) in table {
         assert_has_node(name, &store("", ""), &file);
-        assert_eq!(read_authorities(&file).expect(name).roots, expected, "{name}");
-    }
-}
-
-#[test]
-fn an_encoding_that_would_hide_a_certificate_is_named() {
-    let wide = utf16(CA, u16::to_le_bytes);
-    let utf32 = "\u{feff}".chars().chain(CA.chars()).map(u32::from).flat_map(u32::to_le_bytes).collect();
-    let table: [(Vec<u8>, &str); _] = [
-        (wide[2..].to_vec(), "as UTF-16 without a byte order mark does"),
-        (utf32, "the text is UTF-32"),
-        ([NODE.as_bytes(), wide.as_slice()].concat(), "has a NUL character"),
-        ([wide.as_slice(), NODE.as_bytes()].concat(), "begins as UTF-16 and continues as UTF-8"),
-    ];
-    for (file, cause) in table {
-        let said = read_trusted(&store("", ""), Some(&file)).expect_err(cause).into_message();
-        assert!(said.starts_with("ssl.truststore.location: /store: ") && said.contains(cause), "{said}");
-        assert!(read_authorities(&file).is_err_and(|error| error.message().contains(cause)), "{cause}");
+        assert_eq!(read_authorities(&file).roots, expected, "{name}");
     }
 }
 
@@ -183,7 +168,7 @@ fn an_encoding_that_would_hide_a_certificate_is_named() {
 fn an_unusable_authority_does_not_hide_the_others() {
     for body in ["!", "AQID"] {
         let file = format!("-----BEGIN CERTIFICATE-----\n{body}\n-----END CERTIFICATE-----\n{CA}");
-        assert_eq!(read_authorities(file.as_bytes()).expect(body).len(), 1, "{body}");
+        assert_eq!(read_authorities(file.as_bytes()).len(), 1, "{body}");
     }
 }
 
