@@ -206,13 +206,19 @@ fn topics(access: &ClusterAccess) -> Result<Value, Error> {
 }
 
 fn collect_node(node: &mut NodeClient, is_broker: bool) -> Result<Bundle, Error> {
-    let response = node.ask(|admin| admin.describe_diagnostics())?;
-    let mut bundle = if response.error_code == 0 {
-        Bundle { files: response.files, missing: response.errors }
-    } else {
-        let why = "the Alter and DescribeConfigs permissions on the cluster are required";
-        Bundle { files: Vec::new(), missing: vec![error_reason(response.error_code, Some(why))] }
-    };
+    let mut bundle = Bundle::default();
+    match node.ask(|admin| admin.describe_diagnostics()) {
+        Ok(response) if response.error_code == 0 => (bundle.files, bundle.missing) = (response.files, response.errors),
+        Ok(response) => {
+            let why = "the Alter and DescribeConfigs permissions on the cluster are required";
+            bundle.missing.push(error_reason(response.error_code, Some(why)));
+        }
+        // A broker that is too busy for this may still report its latencies.
+        Err(why) if is_broker && node.client().is_ok() => {
+            bundle.missing.push(format!("settings, metrics and log: {why}"))
+        }
+        Err(why) => return Err(why),
+    }
     if is_broker {
         let latencies = node.ask(|admin| admin.describe_latency(false, true, SLOWEST));
         bundle.add_json("latency.json", latencies.map(|found| latency::to_json(&found)));

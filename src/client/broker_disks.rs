@@ -5,6 +5,7 @@ use super::log_dirs::Destination;
 use super::settings::Kind;
 use super::topic_changes::Mode;
 use super::{Admin, check_with_reason, error_reason, grouped};
+use coreline_cluster::disks::ALL_REPLICAS_TAG;
 use coreline_config::topic_protection_and_trash::MIN_FREE_PERCENT;
 use coreline_config::{CORDONED_KEY, is_same_path, keys};
 use coreline_connection::Client;
@@ -64,6 +65,8 @@ pub struct Disks {
     pub broker: i32,
     pub dirs: Vec<Directory>,
     pub replicas: Vec<Replica>,
+    /// False for Kafka, which does not list the replicas that it cannot read, or that are in the trash.
+    pub is_complete: bool,
     /// Below this share of free space, a disk makes the broker purge topics from the trash.
     pub purge_percent: u64,
 }
@@ -124,6 +127,7 @@ impl Disks {
             broker,
             dirs: response.results.iter().zip(configured).enumerate().map(directory).collect(),
             replicas: replicas_of(&response.results),
+            is_complete: response.unknown_tagged_fields.contains_key(&ALL_REPLICAS_TAG),
             purge_percent: setting(MIN_FREE_PERCENT).parse().unwrap_or(0),
         })
     }

@@ -28,7 +28,8 @@ impl Admin<'_> {
         self.client.call(&DescribeLogDirsRequest::default().with_topics(topics))
     }
 
-    /// Describes them with all replicas, including those that the broker cannot read or has in the trash.
+    /// Describes them with all replicas, including those that the broker cannot read or has in the trash. Only a response that
+    /// repeats [`ALL_REPLICAS_TAG`] has these.
     pub(crate) fn describe_all_replicas(&mut self) -> ClientResult<DescribeLogDirsResponse> {
         let request = DescribeLogDirsRequest::default().with_topics(None);
         self.client.call(&request.with_unknown_tagged_field(ALL_REPLICAS_TAG, Default::default()))

@@ -77,8 +77,9 @@ fn ask_brokers(work: &Work, has_objective: bool) -> Result<Answers, Error> {
         let mut admin = Admin::new(&mut client);
         let load = admin.describe_load()?;
         let latencies = admin.describe_latency(false, true, SLOWEST)?;
-        let objective = has_objective.then(|| admin.describe_objective()).transpose()?;
-        Ok((load, latencies, objective))
+        // Its failure must not cost the other two.
+        let objective = has_objective.then(|| admin.describe_objective().ok());
+        Ok((load, latencies, objective.flatten()))
     };
     let mut found = Answers::default();
     for node in access.connect()?.metadata(Some(&[]))?.nodes {

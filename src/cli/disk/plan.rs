@@ -36,6 +36,11 @@ fn candidates(disks: &Disks, drained: usize) -> Vec<Candidate> {
 /// Says why the directory cannot be drained, and what to do.
 pub(super) fn plan(disks: &Disks, drained: usize) -> Result<Vec<Move<'_>>, Error> {
     let (broker, path) = (disks.broker, &disks.dirs[drained].path);
+    if !disks.is_complete {
+        return Err(failure!(
+            "broker {broker} does not list all its replicas: only Coreline does, and only its disks can be drained"
+        ));
+    }
     if !disks.dirs[drained].is_online {
         return Err(failure!(
             "{path} is offline, so its replicas cannot be copied. Repair and mount its disk and restart broker {broker}, or see \
@@ -126,10 +131,11 @@ mod tests {
     #[test]
     fn what_cannot_be_drained_is_refused() {
         type Change = fn(&mut Disks);
-        let changes: [(Change, &str); 3] = [
+        let changes: [(Change, &str); 4] = [
             (|all| all.dirs[0].is_online = false, "/0 is offline"),
             (|all| all.dirs[1].is_online = false, "no other log directory"),
             (|all| all.dirs[1].is_cordoned = true, "no other log directory"),
+            (|all| all.is_complete = false, "only Coreline"),
         ];
         for (change, words) in changes {
             let mut all = disks(&[0, 500], &[]);

@@ -15,5 +15,5 @@ pub(super) fn disks(free_bytes: &[u64], sizes: &[u64]) -> Disks {
     let replica =
         |(index, bytes): (i32, &u64)| Replica { topic: "t".to_owned(), index, bytes: *bytes, ..Replica::default() };
     let (dirs, replicas) = (free_bytes.iter().enumerate().map(directory), (0..).zip(sizes).map(replica));
-    Disks { broker: 1, dirs: dirs.collect(), replicas: replicas.collect(), purge_percent: 30 }
+    Disks { broker: 1, dirs: dirs.collect(), replicas: replicas.collect(), is_complete: true, purge_percent: 30 }
 }
