@@ -85,6 +85,12 @@ impl Reserve {
         turn
     }
 
+    /// Returns true while an operation [has the free space alone](Self::use_alone).
+    pub(crate) fn is_in_use(&self) -> bool {
+        // A task that waits for the permit gets it at once when it is returned.
+        self.turns.available() == 0
+    }
+
     /// Returns how many times the reserve was spent.
     pub(crate) fn times_spent(&self) -> u64 {
         self.times_spent.get()
@@ -93,8 +99,7 @@ impl Reserve {
     /// Begins a write to a segment, which lasts as long as the returned value. Returns `None` while free space is for the
     /// operations that need the reserve.
     pub(crate) fn begin_write(&self) -> Option<SegmentWrite<'_>> {
-        // A task that waits for the permit gets it at once when it is returned.
-        if self.turns.available() == 0 {
+        if self.is_in_use() {
             return None;
         }
         self.writes.set(self.writes.get() + 1);

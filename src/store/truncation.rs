@@ -130,7 +130,8 @@ impl Truncation {
     }
 
     /// Writes and syncs all committed batches of a log that is held. If the change needs that, indexes and producer
-    /// snapshots may take half of the reserve: the change may be the only way to free the disk.
+    /// snapshots may take half of the reserve, and then the space of the states: the change may be
+    /// the only way to free the disk.
     async fn flush_held(&self, flush: Flush, partition: &Rc<Partition>) -> IoResult<()> {
         // The segments come before the reserve, as in retention. Otherwise both could wait for each other.
         if !self.storage.locks.lock_unless_stuck(partition).await? {
@@ -143,15 +144,21 @@ impl Truncation {
                 && self.common.lifecycle.is_running()
         };
         let mut result = write_out().await;
+        // It does not wait for the reserve: whoever has that may wait for the journal, and the journal for this log.
         if lacks_space(&result)
             && flush == Flush::Required
             && partition.with(|log| log.has_side_files_next()) == Some(true)
+            && !self.storage.reserve.is_in_use()
         {
             let alone = self.storage.reserve.spend_half(&self.common.rt, &self.common.lifecycle).await;
             result = write_out().await;
             drop(alone);
             // Until now, the batches of the next segment were refused, like those of all other logs.
             if lacks_space(&result) {
+                result = write_out().await;
+            }
+            // The reserve may have been spent already.
+            if lacks_space(&result) && self.storage.states.remove_all().await.is_ok() {
                 result = write_out().await;
             }
         }
