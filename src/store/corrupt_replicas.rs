@@ -27,7 +27,7 @@ pub(crate) struct FailedRead {
     /// An offset in the segment.
     pub(crate) offset: i64,
     pub(crate) at: Monotonic,
-    /// Since when a follower has been stuck here.
+    /// Since when a follower or a client has been stuck here.
     pub(crate) stuck_since: Option<Monotonic>,
 }
 
@@ -126,7 +126,7 @@ impl Damage {
     }
 
     /// Records that a read of a loaded log has failed in the segment that holds `offset`.
-    pub(crate) fn read_has_failed(&self, partition: &Partition, offset: i64, by_follower: bool) {
+    pub(crate) fn read_has_failed(&self, partition: &Partition, offset: i64, by_reader: bool) {
         let (id, at) = (partition.id, self.rt.now());
         // A disk that has corrupted a second copy would corrupt one after the other.
         let may_help = partition.spec.borrow().role != Role::Alone && !self.replaced.borrow().contains(&id);
@@ -135,7 +135,7 @@ impl Damage {
             self.failed_reads.borrow_mut().insert(id, read);
             self.found.notify_all();
         }
-        if by_follower && let Some(read) = self.failed_reads.borrow_mut().get_mut(&id) {
+        if by_reader && let Some(read) = self.failed_reads.borrow_mut().get_mut(&id) {
             read.stuck_since = read.stuck_since.or(Some(at));
         }
     }
@@ -146,7 +146,8 @@ impl Damage {
         self.unreadable.given_up(
             partition,
             format_args!("records cannot be read: {cause}"),
-            "check the disk; a replica with enough others is replaced, and otherwise restore the file from a backup",
+            "check the disk, and start the brokers of all other replicas: a replica with enough others is replaced. Otherwise \
+             restore the file from a backup",
         );
         if has_task {
             return;

@@ -6,7 +6,7 @@
 //!                                                     └─▶ no other one can: it stays as it is, clients are refused
 //! ```
 //! A log of which only old records cannot be read stays in use until another broker leads. It is given up only if the other
-//! replicas can do without it. That is not so while a follower is stuck at the damage: then another broker leads first.
+//! replicas can do without it. Until then, another broker leads if a follower or a client is stuck at the damage.
 
 use super::common::is_in_sync_again;
 use crate::Shard;
@@ -80,10 +80,10 @@ impl Repairs {
         }
     }
 
-    /// Has another in-sync replica lead a partition in which a follower is stuck at records that are damaged here. This one
+    /// Has another in-sync replica lead a partition in which a reader is stuck at records that are damaged here. This one
     /// stays in sync: it has all others.
     async fn let_another_lead(&self) {
-        let Some(id) = self.shard.store.find_stuck_follower(|id| self.could_another_lead(id)).await else { return };
+        let Some(id) = self.shard.store.find_stuck_reader(|id| self.could_another_lead(id)).await else { return };
         let election = Election::InPlaceOf(self.shard.node_id());
         let command = Command::ElectLeaders { election, partitions: vec![id] };
         let elected: Result<(), CommandError> = match self.shard.controller.submit(command).await {
@@ -96,13 +96,13 @@ impl Repairs {
             Ok(()) => {
                 tracing::warn!(
                     partition = %name,
-                    "failed to serve corrupt records to a follower; leadership moved to another broker"
+                    "failed to serve corrupt records; leadership moved to another broker"
                 )
             }
             Err(error) => {
                 tracing::warn!(
                     partition = %name,
-                    "failed to serve corrupt records to a follower, and failed to move leadership: {error}"
+                    "failed to serve corrupt records, and failed to move leadership: {error}"
                 );
             }
         }

@@ -327,9 +327,9 @@ impl LogStore {
         self.replicas.look_into_failed_read(&can_spare, &is_in_sync).await
     }
 
-    /// Returns a partition in which a follower has been stuck for ten minutes at records that are corrupt here, if
-    /// another replica `can_lead`. Returns it again only if a follower is stuck for as long again.
-    pub async fn find_stuck_follower(self: &Rc<Self>, can_lead: impl Fn(PartitionId) -> bool) -> Option<PartitionId> {
-        self.replicas.find_stuck_follower(&can_lead).await
+    /// Returns a partition in which a reader has been stuck for ten minutes at records that are corrupt here, if
+    /// another replica `can_lead`. Returns it again only if a reader is stuck for as long again.
+    pub async fn find_stuck_reader(self: &Rc<Self>, can_lead: impl Fn(PartitionId) -> bool) -> Option<PartitionId> {
+        self.replicas.find_stuck_reader(&can_lead).await
     }
 }

@@ -311,11 +311,7 @@ impl Reader {
                                 self.pieces.borrow_mut().forget_segment(generation, segment);
                             }
                             self.storage.damage.reader_is_stuck(&partition, &error.message);
-                            self.storage.damage.read_has_failed(
-                                &partition,
-                                segment,
-                                request.isolation == Isolation::Replica,
-                            );
+                            self.storage.damage.read_has_failed(&partition, segment, true);
                             return Err(error);
                         }
                     }

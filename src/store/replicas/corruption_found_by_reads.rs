@@ -9,8 +9,8 @@
 //! [`super::corrupt_replica_replacement`]. One partition is checked at a time: a device that fails for some minutes must not cost a copy of
 //! all.
 //!
-//! While a follower is stuck at the corruption, this replica cannot be spared. So another one leads first, from which
-//! the follower gets the records.
+//! While another replica is down, or is stuck at the corruption, this one cannot be spared. So another one leads first, from
+//! which followers and clients get the records.
 
 use crate::corrupt_replicas::FailedRead;
 use crate::indexes::short_segments::lost_offsets;
@@ -24,7 +24,7 @@ use futures_util::future::LocalBoxFuture;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// How long a follower must have been stuck at corrupt records before another broker leads. If that one has corrupted
+/// How long a reader must have been stuck at corrupt records before another broker leads. If that one has corrupted
 /// them, too, the two take turns, but not more often than this.
 const STUCK_FOR: Duration = Duration::from_secs(600);
 /// Why a log that was in use is given up.
@@ -59,8 +59,8 @@ impl Replicas {
         })
     }
 
-    /// See [`crate::LogStore::find_stuck_follower`].
-    pub(crate) fn find_stuck_follower<'a>(
+    /// See [`crate::LogStore::find_stuck_reader`].
+    pub(crate) fn find_stuck_reader<'a>(
         self: &'a Rc<Self>,
         can_lead: &'a dyn Fn(PartitionId) -> bool,
     ) -> LocalBoxFuture<'a, Option<PartitionId>> {

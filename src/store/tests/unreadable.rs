@@ -173,7 +173,7 @@ fn a_log_that_the_other_replicas_need_stays_in_use() {
 
 /// Otherwise leaders could take turns although that helps nobody, or very often if both have damaged the same records.
 #[test]
-fn another_replica_should_lead_only_if_a_follower_is_stuck_for_long() {
+fn another_replica_should_lead_only_if_a_reader_is_stuck_for_long() {
     let (world, node) = world(8);
     let fatals = Fatals::default();
     world.block_on(async {
@@ -182,13 +182,15 @@ fn another_replica_should_lead_only_if_a_follower_is_stuck_for_long() {
         store.storage.damage.read_has_failed(&store.common.partitions.get_active(id(0)).expect("assigned"), 0, false);
         let ten_minutes = Duration::from_secs(600);
         node.runtime().sleep(ten_minutes).await;
-        assert_eq!(store.find_stuck_follower(|_| true).await, None, "no follower has asked");
-        for _ in 0..2 {
-            assert!(!can_read(&store, 0).await);
-            assert_eq!(store.find_stuck_follower(|_| true).await, None, "it may get the records soon");
+        assert_eq!(store.find_stuck_reader(|_| true).await, None, "no reader has asked");
+        store.log(id(0)).set_high_watermark(LeaderEpoch(1), Offset(10));
+        for isolation in [Isolation::Replica, Isolation::ReadUncommitted] {
+            let read = store.log(id(0)).read_local(ReadRequest { isolation, ..request(0, 1_000) }).await;
+            read.expect_err("it is corrupt");
+            assert_eq!(store.find_stuck_reader(|_| true).await, None, "it may get the records soon");
             node.runtime().sleep(ten_minutes).await;
-            assert_eq!(store.find_stuck_follower(|_| false).await, None);
-            assert_eq!(store.find_stuck_follower(|_| true).await, Some(id(0)));
+            assert_eq!(store.find_stuck_reader(|_| false).await, None);
+            assert_eq!(store.find_stuck_reader(|_| true).await, Some(id(0)));
         }
         assert!(store.damaged().is_empty(), "it stays in use");
         assert!(!look(&node, &store, true).await);
@@ -199,7 +201,7 @@ fn another_replica_should_lead_only_if_a_follower_is_stuck_for_long() {
 /// Otherwise it would be looked for every few seconds, for ever.
 #[test]
 fn a_partition_that_is_deleted_during_a_look_is_forgotten() {
-    for has_stuck_follower in [true, false] {
+    for has_stuck_reader in [true, false] {
         let (world, node) = world(9);
         let fatals = Fatals::default();
         world.block_on(async {
@@ -210,8 +212,8 @@ fn a_partition_that_is_deleted_during_a_look_is_forgotten() {
             // A task of its own reads the segment to its end, but its result is taken only after the deletion.
             let runtime = node.runtime();
             let read = || runtime.sleep(Duration::from_secs(1));
-            if has_stuck_follower {
-                let mut look = pin!(store.find_stuck_follower(|_| true));
+            if has_stuck_reader {
+                let mut look = pin!(store.find_stuck_reader(|_| true));
                 assert_eq!(look.as_mut().now_or_never(), None);
                 read().await;
                 store.delete(id(0)).await.expect("deleted");

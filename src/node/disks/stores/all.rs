@@ -73,11 +73,10 @@ impl Stores {
         has_more
     }
 
-    /// See [`LogStore::find_stuck_follower`].
-    pub(crate) async fn find_stuck_follower(&self, can_lead: impl Fn(PartitionId) -> bool) -> Option<PartitionId> {
+    /// See [`LogStore::find_stuck_reader`].
+    pub(crate) async fn find_stuck_reader(&self, can_lead: impl Fn(PartitionId) -> bool) -> Option<PartitionId> {
         for (store, alarm) in self.all() {
-            if let Some(Some(id)) = patiently(alarm, Patience::UntilOffline, store.find_stuck_follower(&can_lead)).await
-            {
+            if let Some(Some(id)) = patiently(alarm, Patience::UntilOffline, store.find_stuck_reader(&can_lead)).await {
                 return Some(id);
             }
         }
