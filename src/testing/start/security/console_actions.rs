@@ -181,7 +181,7 @@ fn an_export_is_complete_or_fails() {
     assert!(export("topic=s").1.ends_with(",\"value\":42}\n"), "a header names the schema");
     node.ok(&["produce", "large", "--compression", "lz4"], &format!("{}\n", "x".repeat(900 << 10)).repeat(19));
     let (status, page) = export("topic=large&format=csv");
-    assert!(status == 422 && page.contains("the export exceeds 16 MiB"), "{status}");
+    assert!(status == 422 && page.contains("the export exceeds 16 MiB"), "{status}: {page:.4000}");
     node.stop();
 }
 

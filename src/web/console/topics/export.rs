@@ -243,7 +243,7 @@ fn csv_cell(value: Value) -> String {
     let text = match value {
         Value::Null => return String::new(),
         // A spreadsheet drops these bytes, and would show the 64-bit key 49 as 1.
-        Value::String(text) if text.contains(|character: char| character < ' ' && !character.is_ascii_whitespace()) => {
+        Value::String(text) if text.bytes().any(|byte| byte < b' ' && !byte.is_ascii_whitespace()) => {
             json!({ "hex": hex::encode(text.as_bytes()) }).to_string()
         }
         Value::String(text) => text,
