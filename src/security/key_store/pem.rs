@@ -10,10 +10,11 @@ use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 /// The tag of the rejected uses in OpenSSL's trust settings.
 const REJECTED_USES: u8 = 0xa0;
 
-/// Returns the text of a file. All of PEM is ASCII, so it needs no decoder: leaving out the other bytes gives the same text in
-/// every encoding, also where files in several were joined.
+/// Returns the text of a file. All of PEM is ASCII, so it needs no decoder: leaving out the other bytes gives the same
+/// sections in UTF-8, UTF-16 and UTF-32, also where such files were joined.
 pub(super) fn text_of(file: &[u8]) -> String {
-    let text: String = file.iter().filter(|byte| byte.is_ascii() && **byte != 0).copied().map(char::from).collect();
+    let is_text = |byte: &u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
+    let text: String = file.iter().copied().filter(is_text).map(char::from).collect();
     text.replace("\\r", "\r").replace("\\n", "\n")
 }
 

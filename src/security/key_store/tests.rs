@@ -156,6 +156,7 @@ fn pem_is_read_as_people_save_it() {
         ("no-break spaces", text.replace('\n', "\u{a0}\n").into_bytes()),
         ("two strings of C", format!("{NODE}\0{CA}\0").into_bytes()),
         ("UTF-16 without a mark", utf16(&text, u16::to_le_bytes)[2..].to_vec()),
+        ("UTF-16 with direction marks", utf16(&text.replace('\n', "\u{200e}\n"), u16::to_le_bytes)),
         ("UTF-16 and UTF-8", [utf16(NODE, u16::to_le_bytes), CA.into()].concat()),
     ];
     for (name, file) in table {
