@@ -61,7 +61,7 @@ pub enum ScanEnd {
     Invalid,
 }
 
-/// Scans the batches of `bytes`: checks their CRCs and that offsets are not below `expected`, and calls `found(header,
+/// Scans the batches of `bytes`: checks their CRCs and that offsets rise from `expected` on, and calls `found(header,
 /// position in bytes)` for each. Returns the length of the valid batches and why the scan ended.
 pub fn scan(
     bytes: &[u8],
@@ -80,6 +80,11 @@ pub fn scan(
         }
         if header.size_in_bytes() > rest.len() {
             return (at, ScanEnd::More(header.size_in_bytes()));
+        }
+        // The checksum does not cover the base offset. If that is too high, the next batch begins in the apparent hole.
+        let overlaps = |next: RecordBatchHeader| (expected..header.next_offset().0).contains(&next.base_offset.0);
+        if header.base_offset.0 > expected && batch::parse_header(&rest[header.size_in_bytes()..]).is_ok_and(overlaps) {
+            return (at, ScanEnd::Invalid);
         }
         if batch::check_crc(&header, rest).is_err() || found(&header, at).is_break() {
             return (at, ScanEnd::Invalid);

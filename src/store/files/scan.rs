@@ -89,14 +89,21 @@ pub(crate) async fn scan_file<F: Future<Output = IoResult<Bytes>>>(
             }
         };
         buffer = if buffer.is_empty() { more } else { [&buffer[..], &more[..]].concat().into() };
+        let mut undecided = None;
         let (used, end) = scan(&buffer, expected, |header, at| {
+            // A batch after a hole is taken only once the scan has seen the next header.
+            let needed = header.size_in_bytes() + batch::HEADER_LEN;
+            if header.base_offset.0 > expected && at + needed > buffer.len() && !at_end {
+                undecided = Some(ScanEnd::More(needed));
+                return ControlFlow::Break(());
+            }
             found(header, &buffer[at..at + header.size_in_bytes()], position + at as u64);
             expected = header.next_offset().0;
             ControlFlow::Continue(())
         });
         buffer.advance(used);
         position += used as u64;
-        match end {
+        match undecided.unwrap_or(end) {
             ScanEnd::Invalid => return Ok(position),
             ScanEnd::More(_) if at_end => return Ok(position),
             ScanEnd::More(needed) => want = needed.saturating_sub(buffer.len()).max(SCAN_BYTES),

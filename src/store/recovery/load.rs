@@ -497,7 +497,8 @@ impl Loader {
         }
         let _memory = self.loads.reserve(buffer_bytes(&listing, &contents)).await;
         self.rebuild_indexes(partition, &mut listing).await?;
-        let loaded = self.load_end(partition, &mut listing, &contents, start.max(journaled_start)).await?;
+        let loaded =
+            self.load_end(partition, &mut listing, &contents, start.max(journaled_start), expected_end).await?;
         let (mut log, synced, producers_to) = loaded;
         self.check_end(partition, log.end(), expected_end)?;
         self.storage.files.repair_cleaner_checkpoint(partition, &mut log, &contents).await;

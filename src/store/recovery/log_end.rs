@@ -44,6 +44,8 @@ struct LogEndScan {
     committed: Offset,
     /// The offset after the last batch.
     end: i64,
+    /// If the last batch follows a hole: where that begins, and the position of the batch.
+    last_hole: Option<(i64, u64)>,
     /// Bytes of the last segment that are synced.
     synced: u64,
     /// The largest timestamp of the last segment's first batch.
@@ -93,6 +95,9 @@ impl LogEndScan {
         }
         let is_unknown = header.partition_leader_epoch.0 > self.epochs.latest().map_or(-1, |epoch| epoch.0);
         let is_first = !std::mem::replace(&mut self.has_batches, true);
+        // A scan that begins inside a segment does not know where the batch before ends.
+        let follows_hole = is_last_segment && base > self.end && (position == 0 || !is_first);
+        self.last_hole = follows_hole.then_some((self.end, position));
         if is_unknown && (is_first || base < self.from) {
             self.unknown_epoch_at = Some(last);
         }
@@ -133,6 +138,7 @@ impl Loader {
         listing: &mut Listing,
         contents: &DirContents,
         log_start: i64,
+        listed_end: Option<i64>,
     ) -> Result<(Log, u64, i64), StoreError> {
         let dir = self.storage.files.dir(partition);
         let mut segments = segments_of(listing);
@@ -168,6 +174,7 @@ impl Loader {
             synced_offset: snapshot.into_iter().chain(self.synced_by_journal(partition)).max().unwrap_or(0),
             committed: self.storage.high_watermarks.committed_before(partition),
             end: last,
+            last_hole: None,
             synced: index.last_position(),
             first_timestamp: None,
             index,
@@ -185,13 +192,32 @@ impl Loader {
         }
         let known = LastSegment { entries, whole, marked };
         let scanned = self.scan_end(partition, &mut segments, &known, &mut found).await?;
+        // No later batch can contradict the base offset of the last one. But the log cannot have ended inside a hole or a batch.
+        if let Some((hole, position)) = found.last_hole {
+            let passed = hole.max(last).max(log_start) + 1..found.end;
+            let flushed = self.contents.flushed_to(partition.id);
+            // Compaction may have removed the journal's earlier batches.
+            let is_passed = |end: &i64| Some(*end) > flushed && passed.contains(end);
+            let journaled = self.contents.with(partition.id, |it| it.batches.iter().map(|b| b.1 + 1).find(is_passed));
+            let ends = [listed_end, flushed, journaled.flatten()];
+            if let Some(end) = ends.into_iter().flatten().find(|end| passed.contains(end)) {
+                let path = self.storage.files.segment_path(partition, last, FileKind::Log);
+                return Err(StoreError::Corrupt(format!(
+                    "{}: the batch at byte {position} ends at offset {}, but the log has ended at offset {end}: its base \
+                     offset is corrupt. Restore the segment from a backup; or, to give up that batch, stop the broker and \
+                     truncate the file to {position} bytes. The next startup then tells how to accept the loss",
+                    path.display(),
+                    found.end
+                )));
+            }
+        }
         // The file is written before the first batch of an epoch, so this one is an older copy. With its holes, a leader would tell
         // followers that their logs diverge.
         // It has no checksum, so it may also be corrupt.
         if has_epochs && found.unknown_epoch_at.max(found.lower_epoch_at).is_some_and(|offset| offset >= log_start) {
             tracing::warn!(partition = %partition.dir_name(), "leader-epoch-checkpoint is outdated or corrupt; rebuilding it from the batches");
             listing.epochs = false;
-            return Box::pin(self.load_end(partition, listing, contents, log_start)).await;
+            return Box::pin(self.load_end(partition, listing, contents, log_start, listed_end)).await;
         }
         // A snapshot at or before the log start may cover batches that do not exist: they were deleted, and a power
         // loss undid a part of the deletion.
@@ -250,7 +276,14 @@ impl Loader {
                     self.storage.files.scan_on(partition, segment.base, start, read, add).await?
                 }
             };
-            if is_last {
+            if is_last && size == 0 && found.end > segment.base {
+                return Err(StoreError::Corrupt(format!(
+                    "{}: the last batch before segment {} ends at offset {}: its base offset is corrupt",
+                    self.storage.files.dir(partition).display(),
+                    segment.base,
+                    found.end
+                )));
+            } else if is_last {
                 segment.first_timestamp = segment.first_timestamp.or(found.first_timestamp);
                 segment.size = size;
             } else if size < segment.size {

@@ -15,6 +15,9 @@
 //! | a leader epoch begins after the log start, but before the first segment | the start is durable before segments are deleted |
 //! | the checkpoint has a later high watermark | it also says how much of that was synced, and a truncation lowers it first |
 //!
+//! A base offset that is corrupt and too high would hide these signs. So the scan takes no batch that the next one overlaps, and
+//! `log_end` compares the last one with the ends that the log has had.
+//!
 //! If only the journal names such a log start offset, that is no sign: with `durability=written`, a power loss may take
 //! records of which the first were deleted already.
 //!

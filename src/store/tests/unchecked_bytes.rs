@@ -95,6 +95,24 @@ fn a_flipped_bit_of_a_batch_reaches_no_consumer() {
     }
 }
 
+/// The load reads these batches. With a base offset that is too high, the log would seem to be complete without those after it.
+#[test]
+fn a_flipped_base_offset_in_the_last_segment_moves_and_cuts_nothing() {
+    for from_end in 1..=3 {
+        for bit in (56..64).chain([7, 35]) {
+            let (world, node) = filled(0);
+            let file = segments(&node).pop().expect("a segment");
+            let mut wrong = node.file_contents(&file).expect("a segment");
+            let batches = Vec::from_iter(batch::batches(&wrong).map_while(Result::ok).map(|(_, range)| range));
+            wrong[batches[batches.len() - from_end].start + bit / 8] ^= 1 << (bit % 8);
+            node.put_file(&file, &wrong);
+            let (_, error) = consume(&world, &node, 0, 30_000);
+            assert_eq!(error.map(|error| error.code), Some(ErrorCode::KafkaStorageError), "bit {bit} of {from_end}");
+            assert!(node.file_contents(&file).is_some_and(|now| now == wrong), "bit {bit} of {from_end}");
+        }
+    }
+}
+
 #[test]
 fn a_partition_is_reported_as_long_as_its_reads_fail() {
     let (world, node) = filled(0);
