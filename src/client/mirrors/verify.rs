@@ -248,7 +248,7 @@ impl<'a> Verification<'a> {
             Some(ProblemKind::Undecided) => is_of_all,
             None => false,
         };
-        let conflict = || mirror.problems.iter().find(fails).cloned();
+        let conflict = || mirror.problems.iter().filter(fails).cloned().reduce(|all, next| format!("{all}. {next}"));
         Ok(Verdict { comparisons: results, failure: differences.or_else(conflict).or(missing) })
     }
 }

@@ -12,7 +12,7 @@ import subprocess
 import sys
 import time
 from confluent_kafka import Consumer, Producer, TopicPartition
-from harness.nodes import wait_for
+from harness.nodes import until, wait_for
 from harness.cases.three_nodes import CONTROL, Cluster, finish
 
 if "IN_OWN_NETWORK" not in os.environ:
@@ -31,20 +31,23 @@ with MarkedCluster("coreline.journal.preallocate=off", "coreline.cores=1", "core
     for i, node in cluster.nodes.items():  # each node has a group id of its own, by which the firewall knows its connections
         node.launcher = ["setpriv", f"--regid={61000 + i}", "--keep-groups"]
     cluster.begin()
-    cluster.create("orders", [[1, 2]])
+    # It must see the leader fall silent: a controller that takes over later would wait for the leader's return.
+    controller = until("a controller is active", lambda: cluster.command(1, "quorum", "describe")["leader"])
+    old, new = (i for i in cluster.ids if i != controller)
+    cluster.create("orders", [[old, new]])
     assert cluster.produce("orders", [0] * 10, 100) == 10
     if not CONTROL:
-        cluster.kill(2)
-        assert wait_for(lambda: cluster.partitions("orders", 1) == [(1, [1])], 30)
+        cluster.kill(new)
+        assert wait_for(lambda: cluster.partitions("orders", old) == [(old, [old])], 30)
     # This client has no reason to ask for new metadata while its leader acknowledges.
-    producer = Producer(cluster.client(1, acks=1, message_timeout_ms=3000, topic_metadata_refresh_interval_ms=300_000))
+    producer = Producer(cluster.client(old, acks=1, message_timeout_ms=3000, topic_metadata_refresh_interval_ms=300_000))
     producer.produce("orders", b"before the cut", partition=0)
     assert producer.flush(5) == 0
-    cluster.cut([(1, 2), (1, 3), (2, 1), (3, 1)])
+    cluster.cut([(old, new), (old, controller), (new, old), (controller, old)])
     cut_at = time.time()
     if not CONTROL:
-        cluster.spawn(2)
-    assert wait_for(lambda: [leader for leader, _ in cluster.partitions("orders", 3)] == [2], 60), "no successor was elected"
+        cluster.spawn(new)
+    assert wait_for(lambda: [leader for leader, _ in cluster.partitions("orders", controller)] == [new], 60), "no successor was elected"
     time.sleep(12)
     acknowledged = []
     for n in range(20):
@@ -52,8 +55,8 @@ with MarkedCluster("coreline.journal.preallocate=off", "coreline.cores=1", "core
         producer.flush(0.5)
     producer.flush(5)
     cluster.cut([])
-    assert wait_for(lambda: [isr for _, isr in cluster.partitions("orders", 3)] == [[1, 2]], 60), "node 1 did not return"
-    reader = Consumer(cluster.client(3, group_id="unused", enable_auto_commit=False))
+    assert wait_for(lambda: [isr for _, isr in cluster.partitions("orders", controller)] == [[old, new]], 60), "the old leader did not return"
+    reader = Consumer(cluster.client(controller, group_id="unused", enable_auto_commit=False))
     reader.assign([TopicPartition("orders", 0, 0)])
     values = [record.value() for record in reader.consume(100, 8)]
     assert len(values) >= 10, "the topic cannot be read"
